@@ -43,6 +43,8 @@ pub(crate) enum CleanupAction {
     Run(String, Script),
     /// Deletes a directory.
     Remove(PathBuf),
+    /// Removes a lab with its logs.
+    RemoveLab(String),
     /// Kills a process group.
     End(u32),
     /// Ends processes that step commands have started.
@@ -73,7 +75,7 @@ impl CleanupAction {
             Self::Lab(node, _) | Self::Container { node, .. } | Self::Pod { node, .. } | Self::Run(node, _) => {
                 node.rsplit('/').next()
             }
-            Self::Remove(_) | Self::End(_) | Self::EndSteps(_) => None,
+            Self::Remove(_) | Self::RemoveLab(_) | Self::End(_) | Self::EndSteps(_) => None,
         }
     }
 

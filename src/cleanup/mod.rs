@@ -5,6 +5,7 @@
 pub(crate) mod cancel;
 pub(crate) mod guard;
 pub(crate) mod job;
+pub(crate) mod node_action;
 pub(crate) mod restore;
 pub(crate) mod step_processes;
 pub(crate) mod verb;

@@ -28,6 +28,7 @@ impl CleanupAction {
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
                 removed => removed.map(|()| None).with_context(|| format!("cannot remove {}", directory.display())),
             },
+            Self::RemoveLab(name) => lab::down(name, true).map(|_| None),
             Self::End(group) => {
                 let _ = killpg(Pid::from_raw(group.cast_signed()), Signal::SIGKILL);
                 Ok(None)

@@ -282,7 +282,7 @@ impl Node {
         ports
     }
 
-    pub(super) fn client_addresses(&self) -> Vec<SocketAddr> {
+    pub(crate) fn client_addresses(&self) -> Vec<SocketAddr> {
         self.listing.as_ref().map_or_else(|| self.at(self.client_port), |listing| listing.client_addresses.clone())
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::context::Setup;
-use crate::drill::spec::Round;
+use crate::drill::spec::{Drill, Round};
 use crate::inject::Sockets;
 use crate::recorded_run::{DryRun, DryRunStep, Writes};
 
@@ -27,6 +27,18 @@ pub(crate) fn check(setup: &Setup, dry_run: bool) -> Result<DryRun> {
             })?;
         }
         earliest += round.shortest_duration();
+    }
+    Ok(listing)
+}
+
+/// The dry run of `--etcd`. It has no rules, because they depend on the members that the service uses.
+pub(crate) fn list_etcd_rounds(drill: &Drill) -> Result<DryRun> {
+    let mut listing = DryRun::default();
+    let mut earliest = Duration::ZERO;
+    for round in drill.rounds() {
+        let id = round.number.to_string();
+        listing.add(DryRunStep { id, line: 0, at: None, earliest, text: round.describe(), writes: None })?;
+        earliest += drill.settle;
     }
     Ok(listing)
 }

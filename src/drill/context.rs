@@ -9,6 +9,7 @@ use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{Guard, Script};
 use crate::cleanup::work::WorkDirectory;
 use crate::cluster::Aliases;
+use crate::drill::etcd::Etcd;
 use crate::drill::spec::Drill;
 use crate::fault::{FaultRequest, HitCheck};
 use crate::inject::Sockets;
@@ -17,11 +18,15 @@ use crate::ops::{self, Executor, Injection, PrepareOptions, Prepared, Subject, S
 use crate::record::Record;
 use crate::recorded_run::faults::Faults;
 
+pub(super) const ETCDCTL_ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
+
 /// A drill that has at least one target.
 pub(crate) struct Setup {
     /// Its peers and targets may be roles.
     pub(super) drill: Drill,
     pub(super) executor: Executor,
+    /// The cluster of `--etcd`.
+    pub(super) etcd: Option<Etcd>,
     /// The privileges that the client and the request commands run with.
     pub(super) privilege: Privilege,
     pub(super) work: WorkDirectory,
@@ -48,9 +53,9 @@ pub(super) struct RoundContext<'a> {
 }
 
 impl Setup {
-    pub(crate) fn new(drill: Drill, executor: Executor, privilege: Privilege) -> Result<Self> {
+    pub(crate) fn new(drill: Drill, executor: Executor, etcd: Option<Etcd>, privilege: Privilege) -> Result<Self> {
         let directory = std::env::current_dir().context("cannot read the working directory")?;
-        Ok(Self { drill, executor, privilege, work: WorkDirectory::choose(), directory })
+        Ok(Self { drill, executor, etcd, privilege, work: WorkDirectory::choose(), directory })
     }
 
     /// Looks up which nodes have the drill's roles now.
@@ -80,17 +85,30 @@ impl Setup {
         sockets: &mut Sockets,
     ) -> Result<Prepared> {
         let subject = Subject::Fault { request, selectors: drill.selectors.clone(), seed: 0 };
-        let options =
-            PrepareOptions { dry_run, is_step: true, hit_check: HitCheck::Observed, ..PrepareOptions::default() };
-        self.executor.prepare(&Injection { subject, flap: None }, options, sockets)
+        self.prepare_injection(&Injection { subject, flap: None }, dry_run, sockets)
     }
 
-    /// Builds the script for the client or a request command.
-    pub(super) fn script(&self, command: &str) -> Script {
+    pub(super) fn prepare_injection(
+        &self,
+        injection: &Injection,
+        dry_run: bool,
+        sockets: &mut Sockets,
+    ) -> Result<Prepared> {
+        let options =
+            PrepareOptions { dry_run, is_step: true, hit_check: HitCheck::Observed, ..PrepareOptions::default() };
+        self.executor.prepare(injection, options, sockets)
+    }
+
+    /// A script without a command, for the client, its requests and its checks.
+    pub(super) fn script_template(&self) -> Script {
         let mut env = BTreeMap::new();
         env.insert(WorkDirectory::VARIABLE.into(), self.work.value());
         // A pager would wait for a key.
         env.insert("PAGER".into(), "cat".into());
-        Script { command: command.to_owned(), env, directory: self.directory.clone(), via: None, as_caller: false }
+        if let Some(etcd) = &self.etcd {
+            env.insert("ETCD_ENDPOINTS".into(), etcd.endpoints_without(&[]));
+            env.insert(ETCDCTL_ENDPOINTS.into(), etcd.endpoints_without(&[]));
+        }
+        Script { command: String::new(), env, directory: self.directory.clone(), via: None, as_caller: false }
     }
 }

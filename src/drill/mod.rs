@@ -2,11 +2,12 @@
 //!
 //! `spec` derives the rounds from the options, and `check` validates their faults. This file schedules the rounds, each
 //! as a step of the record. `round` executes one, `client` records what the client does, and `judge` turns that into a
-//! verdict.
+//! verdict. `etcd` is the cluster of `--etcd`.
 
 mod check;
 mod client;
 mod context;
+mod etcd;
 mod judge;
 mod round;
 mod spec;
@@ -17,12 +18,14 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 
-pub(crate) use self::check::check;
+pub(crate) use self::check::{check, list_etcd_rounds};
 use self::context::RoundContext;
 pub(crate) use self::context::Setup;
-use self::round::Shared;
+pub(crate) use self::etcd::Etcd;
+use self::etcd::{HealthLog, watch_health};
+use self::round::{EtcdRounds, Shared};
 use self::spec::Round;
-pub(crate) use self::spec::{Drill, DrillKind, Judge, Limits, Pattern, Patterns, Request, Service};
+pub(crate) use self::spec::{Drill, DrillKind, EtcdChecks, Judge, Limits, Pattern, Patterns, Request, Service};
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::Guard;
 use crate::cleanup::restore::execute_pending;
@@ -64,7 +67,11 @@ pub(crate) fn run(setup: &Setup, record: &Record, cancel: &CancelToken) -> Resul
     let mut failed = Vec::new();
     let mut first_error = None;
     let mut cleanup_errors = Vec::new();
-    for ended in rounds.run_all() {
+    let ends = match &setup.etcd {
+        Some(etcd) => rounds.run_on_one_service(etcd)?,
+        None => rounds.run_all(),
+    };
+    for ended in ends {
         match ended {
             Ok(ended) => {
                 failed.extend(ended.failed);
@@ -102,19 +109,53 @@ impl Rounds<'_> {
 
         let mut ends = Vec::new();
         for batch in [without_fault, with_faults] {
-            ends.extend(at_most(drill.jobs, batch.iter().map(|round| move || self.run(round)).collect()));
+            let tasks = batch.iter().map(|round| {
+                move || self.run(round, round.number.to_string(), |context| round.run(context, &self.shared))
+            });
+            ends.extend(at_most(drill.jobs, tasks.collect()));
         }
         ends
     }
 
+    /// Runs the rounds of `--etcd` in order, beside the health checks. Further turns of round 2 are the steps 2.2, 2.3.
+    fn run_on_one_service(&self, etcd: &Etcd) -> Result<Vec<Result<RoundEnd>>> {
+        let health = HealthLog::default();
+        let finished = CancelToken::new();
+        thread::scope(|scope| {
+            start_in(scope, || watch_health(etcd, &health, &finished))?;
+            let mut service = EtcdRounds::new(etcd, &health);
+            let mut ends = Vec::new();
+            for round in &self.setup.drill.rounds() {
+                for turn in 1.. {
+                    let step = if turn == 1 { round.number.to_string() } else { format!("{}.{turn}", round.number) };
+                    ends.push(self.run(round, step, |context| service.run(round, context, &self.shared)));
+                    if self.has_ended() || !service.has_pending_turn() {
+                        break;
+                    }
+                }
+            }
+            finished.cancel();
+            ends.push(service.end().map(|()| RoundEnd::default()));
+            Ok(ends)
+        })
+    }
+
+    fn has_ended(&self) -> bool {
+        self.cancel.is_cancelled() || self.is_broken.load(Ordering::Relaxed)
+    }
+
     /// Returns an error if the round's faults could not be healed.
-    fn run(&self, round: &Round) -> Result<RoundEnd> {
+    fn run(
+        &self,
+        round: &Round,
+        step: String,
+        execute: impl FnOnce(&RoundContext) -> Result<(), Failure>,
+    ) -> Result<RoundEnd> {
         let &Self { setup, cancel, guard, .. } = self;
-        if cancel.is_cancelled() || self.is_broken.load(Ordering::Relaxed) {
+        if self.has_ended() {
             return Ok(RoundEnd::default());
         }
 
-        let step = round.number.to_string();
         let record = &self.record.for_step(&step);
         let run_context = RunContext::new(&setup.executor.cluster).without_problem_notes().without_replacement_notes();
         let faults = &Faults::new(&run_context, record, cancel)?;
@@ -123,18 +164,23 @@ impl Rounds<'_> {
         let finished = CancelToken::new();
         thread::scope(|scope| {
             let healing = start_in(scope, || faults.heal_on_cancel(&finished))?;
-            let ended = self.record_step(round, &context);
+            let ended = self.record_step(round, &context, execute);
             finished.cancel();
             healing.join().ok().context("a thread panicked")?.map(|()| ended)
         })
     }
 
-    fn record_step(&self, round: &Round, context: &RoundContext) -> RoundEnd {
+    fn record_step(
+        &self,
+        round: &Round,
+        context: &RoundContext,
+        execute: impl FnOnce(&RoundContext) -> Result<(), Failure>,
+    ) -> RoundEnd {
         let start = Instant::now();
         let text = round.describe();
         context.record.add(Event::Begin { text: text.clone(), late_ms: None });
 
-        let result = round.run(context, &self.shared);
+        let result = execute(context);
 
         let failed = Failure::describe(&result, self.cancel);
         context.record.add(Event::End { took_ms: start.elapsed().as_secs_f64() * 1e3, failed: failed.clone() });

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use nix::sys::signal::Signal;
 
-use super::layout::{Layout, Role};
+use super::layout::{Layout, PRIVATE_PREFIX, Role};
 use super::nodes::Node;
 use super::process::{DYING, Process, wait_until};
 use crate::linux::process::output::last_line;
@@ -94,8 +94,7 @@ fn flags(layout: &Layout, node: &Node, heartbeat: Option<u32>) -> Vec<String> {
         // The unspecified IPv6 address also accepts IPv4.
         format!("--listen-peer-urls=http://[::]:{PEER_PORT}"),
         "--listen-client-urls=http://[::]:2379".to_owned(),
-        // The name resolves to all addresses of the member, in both families.
-        format!("--advertise-client-urls=http://{}:2379", node.name),
+        format!("--advertise-client-urls=http://{}:2379", advertised_host(node)),
         NO_FSYNC.to_owned(),
     ];
     if let Some(ms) = heartbeat {
@@ -129,6 +128,14 @@ pub(super) fn prepare(
 
 fn data_flag(node: &Node) -> String {
     format!("--data-dir={}", node.directory().join("data").display())
+}
+
+/// The name resolves to an address in each family, and a client that tries both waits twice for a dead member.
+fn advertised_host(node: &Node) -> String {
+    match node.addresses.first() {
+        Some(ipv4) if node.lab.starts_with(PRIVATE_PREFIX) => ipv4.to_string(),
+        _ => node.name.clone(),
+    }
 }
 
 fn peer_url(node: &Node) -> String {
@@ -296,6 +303,13 @@ mod tests {
         ] {
             assert!(flags.iter().any(|given| given == flag), "{flag} is missing in {flags:?}");
         }
+    }
+
+    #[test]
+    fn a_member_of_a_private_lab_is_known_to_clients_by_its_ipv4_address() {
+        let layout = Layout::new(&format!("{PRIVATE_PREFIX}1"), 3, false).unwrap();
+        let flags = flags(&layout, &Node::of(&layout, Role::Etcd(2)), None);
+        assert!(flags.contains(&"--advertise-client-urls=http://10.77.0.12:2379".into()), "{flags:?}");
     }
 
     #[test]

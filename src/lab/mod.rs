@@ -16,7 +16,7 @@ mod up;
 
 pub use down::{Removed, down};
 pub use etcd::{EtcdBinary, kill, pause, resume, start, stop};
-pub use layout::{DEFAULT_NAME, Layout, MOST_MEMBERS, Role, check_name};
+pub use layout::{DEFAULT_NAME, Layout, MOST_MEMBERS, PRIVATE_PREFIX, Role, check_name};
 pub use link::{plug, unplug};
 pub(crate) use nodes::split_name;
 pub use nodes::{Node, choose, find, labs, log_directory, node, nodes};

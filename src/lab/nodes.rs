@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow, bail};
 
-use super::layout::{self, DEFAULT_NAME, Layout, MOST_MEMBERS, Role};
+use super::layout::{self, DEFAULT_NAME, Layout, MOST_MEMBERS, PRIVATE_PREFIX, Role};
 use crate::linux::netns::{ETC, NetNs};
 
 /// Contains a directory `LAB/NODE` for each etcd node, with `data`, `command` and `log`.
@@ -143,11 +143,12 @@ pub fn node(lab: Option<&str>, name: &str) -> Result<Node> {
 }
 
 fn unnamed(all: &[String]) -> Result<Option<&str>> {
-    match all {
+    let public: Vec<_> = all.iter().map(String::as_str).filter(|lab| !lab.starts_with(PRIVATE_PREFIX)).collect();
+    match public[..] {
         [] => Ok(None),
-        _ if all.iter().any(|lab| lab == DEFAULT_NAME) => Ok(Some(DEFAULT_NAME)),
+        _ if public.contains(&DEFAULT_NAME) => Ok(Some(DEFAULT_NAME)),
         [only] => Ok(Some(only)),
-        several => bail!("several labs are running ({}); use --lab or LAB/NODE", several.join(", ")),
+        _ => bail!("several labs are running ({}); use --lab or LAB/NODE", public.join(", ")),
     }
 }
 
@@ -183,6 +184,8 @@ mod tests {
         assert_eq!(unnamed(&[]).unwrap(), None);
         assert_eq!(unnamed(&named(&["a", "lab"])).unwrap(), Some("lab"));
         assert_eq!(unnamed(&named(&["a"])).unwrap(), Some("a"));
+        assert_eq!(unnamed(&named(&["a", "private-drill-1"])).unwrap(), Some("a"));
+        assert_eq!(unnamed(&named(&["private-drill-1"])).unwrap(), None);
         assert!(unnamed(&named(&["a", "b"])).unwrap_err().to_string().contains("LAB/NODE"));
     }
 

@@ -69,6 +69,32 @@ pub(crate) struct RoundReport {
     /// Only with `--scope`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) contacted: Option<Value>,
+    #[serde(flatten)]
+    pub(crate) etcd: Option<EtcdRound>,
+}
+
+/// What a round of `--etcd` adds to its report.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+pub(crate) struct EtcdRound {
+    /// The members that failed.
+    pub(crate) members: Vec<String>,
+    /// The members that the service used before the fault.
+    pub(crate) members_in_use: Vec<String>,
+    /// Those of them that served a watch with frequent events.
+    pub(crate) watched_members: Vec<String>,
+    /// `.` or `x` for each second, and `|` for the start and the end of the fault.
+    pub(crate) each_second: String,
+    /// A few words on the result.
+    pub(crate) summary: String,
+    /// From the injection until the service worked for good with another member.
+    pub(crate) failover_ms: Option<f64>,
+    /// `--always` or `--when-alone`.
+    pub(crate) failed_check: Option<&'static str>,
+    /// Whether the round is untested because drill cannot apply it to this cluster.
+    pub(crate) unavailable: bool,
+    /// Whether the round is untested only because the service did not meet the failure.
+    #[serde(skip)]
+    pub(crate) was_missed: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -171,7 +197,9 @@ impl RoundReport {
     pub(super) fn summary(&self) -> String {
         let time = |ms: f64| format!("{:.2} s", ms / 1e3);
         let first_error = self.first_error_ms.zip(self.first_error.as_ref());
+        let etcd = self.etcd.as_ref().filter(|etcd| !etcd.each_second.is_empty());
         let parts = [
+            etcd.map(|etcd| format!("{} {} {}", etcd.members.join(","), etcd.each_second, etcd.summary)),
             Some(format!("successes: {}, errors: {}", self.successes, self.errors)),
             first_error.map(|(ms, message)| format!("first error after {} ({message})", time(ms))),
             self.closed_ms.map(|ms| format!("closed its connections after {}", time(ms))),

@@ -9,8 +9,8 @@ use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::Guard;
 use crate::cleanup::verb::Verb;
 use crate::cluster::{Evidence, HEALTH_TIMEOUT, Snapshot, stateful_set_deadlock};
-use crate::linux::thread::at_once;
-use crate::record::{Event, Record};
+use crate::record::Record;
+use crate::recorded_run::apply_to_nodes;
 use crate::recorded_run::faults::Faults;
 
 /// A description of what was observed: `Ok` if it meets the condition.
@@ -29,25 +29,13 @@ pub(super) struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// Acts on all nodes concurrently, so that a quorum is lost or regained at once. Continues after an error.
     pub(super) fn act_on_nodes(&self, nodes: &[String], verb: Verb) -> Result<()> {
         let actions = nodes.iter().map(|node| self.context.action(node, verb)).collect::<Result<Vec<_>>>()?;
         // An action that fails may still have had its effect.
         if let Some(undo) = verb.undone_by() {
             nodes.iter().try_for_each(|node| self.guard.add(self.context.action(node, undo)?))?;
         }
-        let results = at_once(actions.iter().map(|action| || action.execute(Some(self.guard), self.cancel)).collect());
-        let mut outcome = Ok(());
-        for ((node, action), result) in nodes.iter().zip(&actions).zip(results) {
-            match result {
-                Ok(pid) => {
-                    self.guard.done(action)?;
-                    self.record.add(Event::Node { node: node.clone(), did: verb.name().to_owned(), pid });
-                }
-                Err(error) => outcome = Err(error.context(format!("cannot {} {node}", verb.name()))),
-            }
-        }
-        outcome
+        apply_to_nodes(verb, nodes, &actions, self.guard, self.record, self.cancel)
     }
 
     /// Whether the node comes from `--kube`.

@@ -12,12 +12,16 @@ use super::list::{List, ListParser, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use crate::drill::{DrillKind, Judge, Pattern, Request};
 use crate::fault::time::duration;
-use crate::fault::{FaultRequest, Kind, PeerSpec, Ports, ProgramScope, parse_hosts, parse_list, parse_peers};
+use crate::fault::{
+    FaultRequest, Host, Kind, Members, PeerSpec, Ports, ProgramScope, parse_hosts, parse_list, parse_peers,
+};
 
+const ETCD: &str = "Loss of etcd";
 const CLIENT: &str = "Client";
 const FILTERS: &str = "Traffic filters";
 
 const EXAMPLES: &str = "Examples:
+  sudo playdead drill --etcd --request ./works.sh -- ./service
   playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client
   playdead drill leader --max-gap 5s -- ./client
   playdead drill db1:5432 --request http://localhost:8000/orders --notice-within 5s -- ./app
@@ -32,7 +36,7 @@ pub(crate) struct DrillArgs {
     /// Accepts the same peers as a fault; see `playdead dead-host --help`. dead-process and hung-process need a port.
     ///
     /// A role, such as leader, is resolved again for each round.
-    #[arg(value_name = "PEER", required = true, value_parser = ListParser(parse_peers))]
+    #[arg(value_name = "PEER", required_unless_present = "etcd", value_parser = ListParser(parse_peers))]
     peers: Vec<List<PeerSpec>>,
     /// The client or service (after --). Runs here, unless --inside is given.
     #[arg(last = true, required_unless_present = "request", value_name = "COMMAND")]
@@ -69,12 +73,15 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_enum, ignore_case = true, value_name = "KIND", value_delimiter = ',')]
     #[arg(hide_possible_values = true)]
     pub(crate) kinds: Vec<DrillKind>,
-    /// How long each fault lasts.
+    /// How long each fault lasts [default: 10s].
     ///
     /// drill extends a fault if it needs more time to check --notice-within, --max-gap or --stuck-within. power-cycle
     /// adds up to 1s in which the host is dead.
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
-    pub(crate) down: Duration,
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(crate) down: Option<Duration>,
+    /// Also fail a hang of more than 15s, and errors that keep returning.
+    #[arg(long)]
+    pub(crate) strict: bool,
     /// Fail a round if the client's first error takes longer than this.
     ///
     /// A long-running client that sends requests must report a success or an error this often for as long as the fault
@@ -121,6 +128,20 @@ pub(crate) struct DrillArgs {
     /// For power-cycle, this omits the hung-process fault that comes first. Roles show their current nodes.
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Test a service against the loss of etcd, in a private lab or on the cluster at URL.
+    #[arg(long, value_name = "URL", num_args = 0..=1, value_parser = etcd_url, help_heading = ETCD)]
+    #[arg(conflicts_with_all = ["peers", "jobs", "delay", "with", "connects_to"])]
+    #[expect(clippy::option_option, reason = "that is how clap declares an optional value")]
+    pub(crate) etcd: Option<Option<String>>,
+    /// Shell command that must succeed whenever etcd has a quorum.
+    #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
+    pub(crate) always: Option<String>,
+    /// Shell command that must succeed once the service has lost every member for longer than the limit.
+    #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
+    pub(crate) when_alone: Option<String>,
+    /// etcd executable for the private lab [default: etcd from PATH, which sudo resets].
+    #[arg(long, value_name = "PATH", requires = "etcd", help_heading = ETCD)]
+    pub(crate) etcd_binary: Option<PathBuf>,
     /// Lines that are successes [default: stdout].
     ///
     /// The pattern applies to stdout and stderr, after colors are removed. Other lines on stdout are then ignored. A
@@ -156,9 +177,9 @@ pub(crate) struct DrillArgs {
     /// How long the client must succeed without an error or a stall to count as working.
     ///
     /// Applies before each fault and to the recovery. It is not part of the measured times.
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
     #[arg(help_heading = CLIENT, hide_short_help = true)]
-    pub(crate) settle: Duration,
+    pub(crate) settle: Option<Duration>,
     /// How long to wait for the client to start working or to recover [default: 30s].
     ///
     /// The default is --down if that is longer. The wait for a recovery is never shorter than --recover-within.
@@ -200,6 +221,22 @@ pub(crate) struct DrillArgs {
     pub(crate) place: PlaceArgs,
     #[command(flatten)]
     pub(crate) tls: TlsArgs,
+}
+
+/// Returns the `HOST:PORT` of the URL.
+fn etcd_url(text: &str) -> Result<String, String> {
+    match text.parse::<PeerSpec>().map(|peer| peer.host) {
+        Ok(Host::Etcd { endpoint, which: Members::All }) => Ok(endpoint),
+        Err(error) if text.starts_with("etcd://") => Err(error),
+        _ => Err("expected etcd://HOST:PORT with a member's client port; put `--` before a COMMAND".into()),
+    }
+}
+
+fn check_command(text: &str) -> Result<String, String> {
+    if text.trim().is_empty() {
+        return Err("the command is empty; check for an empty shell variable".into());
+    }
+    Ok(text.to_owned())
 }
 
 impl DrillArgs {

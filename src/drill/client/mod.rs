@@ -1,22 +1,28 @@
-//! Runs the client of a round, reruns it when it exits, sends its requests and samples its sockets.
+//! Runs the client, reruns it when it exits, sends its requests, runs its checks and samples its sockets.
 
+mod checks;
 mod http;
 mod log;
 mod output;
 mod process;
 mod requests;
 
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
+pub(super) use self::checks::Check;
 pub(super) use self::log::Log;
 use self::log::message;
-use self::process::{Launcher, Process};
+use self::process::{Launcher, Party, Process};
+pub(super) use self::requests::Overlap;
 use self::requests::Requests;
 use crate::drill::context::RoundContext;
+use crate::drill::judge::Observed;
 use crate::drill::spec::{Drill, Judge};
+use crate::linux::process::Stat;
 use crate::linux::thread::lock;
 use crate::ops::{Inside, ObserverHandle};
 
@@ -27,14 +33,18 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(40);
 const SAMPLE_PAUSE_FACTOR: u32 = 4;
 const MAX_SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) struct Client<'a> {
+pub(super) struct Client {
     /// `None` for a service that is already running.
     command: Option<String>,
     /// With the number of its operation in the trace, if it is a run of a command.
     run: Option<(Process, Option<usize>)>,
-    requests: Option<Requests<'a>>,
+    /// The first process of a service that is already running, until it exits.
+    pub(super) main_process: Option<(u32, Stat)>,
+    pub(super) requests: Option<Requests>,
+    pub(super) always: Option<Check>,
+    pub(super) when_alone: Option<Check>,
     /// Dropped after the processes, which are in its observer's cgroup.
-    launcher: Launcher<'a>,
+    launcher: Launcher,
     log: Arc<Mutex<Log>>,
     /// The same as in the log, and readable while that is locked.
     start: Instant,
@@ -48,11 +58,11 @@ pub(super) struct Client<'a> {
     last_line: Option<String>,
 }
 
-impl<'a> Client<'a> {
+impl Client {
     /// The first [`poll`](Self::poll) starts the process.
     pub(super) fn new(
-        context: &'a RoundContext<'a>,
-        drill: &'a Drill,
+        context: &RoundContext,
+        drill: &Drill,
         judge: Option<Judge>,
         observer: ObserverHandle,
     ) -> Result<Self> {
@@ -63,11 +73,22 @@ impl<'a> Client<'a> {
             }
             _ => None,
         };
-        let launcher = Launcher { context, patterns: &drill.patterns, namespace, observer };
+        let launcher = Launcher {
+            template: context.setup.script_template(),
+            privilege: context.setup.privilege.clone(),
+            guard: context.guard.clone(),
+            patterns: drill.patterns.clone(),
+            namespace,
+            observer,
+            healthy_endpoints: context.setup.etcd.as_ref().map(|etcd| etcd.endpoints_without(&[])),
+        };
         let start = Instant::now();
         Ok(Self {
             command: drill.command.as_ref().map(|command| format!("exec {command}")),
             run: None,
+            main_process: None,
+            always: None,
+            when_alone: None,
             requests: drill.service.as_ref().map(|service| Requests::new(service, &launcher)).transpose()?,
             launcher,
             log: Arc::new(Mutex::new(Log::new(start, judge, drill.patterns.clone())?)),
@@ -88,13 +109,43 @@ impl<'a> Client<'a> {
         self.start.elapsed()
     }
 
+    /// Begins the log of another round, and returns the previous one. The client keeps running.
+    pub(super) fn start_new_log(&mut self) -> Result<Log> {
+        self.requests.iter_mut().for_each(|requests| requests.abandon_all(&self.log));
+        if let Some((_, operation)) = &mut self.run {
+            *operation = None;
+        }
+        let mut log = lock(&self.log);
+        self.start = Instant::now();
+        self.last_poll = Duration::ZERO;
+        let mut new = Log::new(self.start, log.judge, self.launcher.patterns.clone())?;
+        new.accepts_redirects = log.accepts_redirects;
+        Ok(std::mem::replace(&mut log, new))
+    }
+
+    /// Sets the endpoints of the checks and request commands that start from now on.
+    pub(super) fn set_healthy_endpoints(&mut self, endpoints: String) {
+        self.launcher.healthy_endpoints = Some(endpoints);
+    }
+
+    /// Whether a request command or `--always` has been running since before `time`.
+    pub(super) fn has_check_from_before(&self, time: Instant) -> bool {
+        let request = self.requests.as_ref().and_then(Requests::running_since);
+        let always = self.always.as_ref().and_then(Check::running_since);
+        request.into_iter().chain(always).any(|started| started < time)
+    }
+
     /// Does whatever is due. No run or request starts between calls.
     pub(super) fn poll(&mut self) -> Result<()> {
         self.poll_process()?;
         if let Some(requests) = &mut self.requests {
             requests.poll(&mut self.launcher, &self.log)?;
         }
+        for check in self.always.iter_mut().chain(&mut self.when_alone) {
+            check.poll(&mut self.launcher, &self.log)?;
+        }
         if Instant::now() >= self.next_sample {
+            self.poll_main_process();
             self.sample()?;
         }
 
@@ -102,6 +153,19 @@ impl<'a> Client<'a> {
         self.log().trace.pauses.add_interval(self.last_poll, now);
         self.last_poll = now;
         Ok(())
+    }
+
+    fn poll_main_process(&mut self) {
+        let Some((pid, first)) = &self.main_process else { return };
+        if Stat::of(*pid).is_some_and(|now| now.started == first.started && !now.has_exited()) {
+            return;
+        }
+        let exit = format!("exited ({}, pid {pid})", message(&first.name));
+        self.main_process = None;
+        let now = self.now();
+        let mut log = self.log();
+        log.last_exit = Some(exit.clone());
+        log.trace.add(now, Observed::Exit(exit));
     }
 
     fn poll_process(&mut self) -> Result<()> {
@@ -123,9 +187,11 @@ impl<'a> Client<'a> {
         {
             let log = Arc::clone(&self.log);
             let start = self.start;
-            let process = self.launcher.spawn(command, move |stream, line, is_complete| {
-                let at = start.elapsed();
-                lock(&log).add_line(at, stream, line, is_complete);
+            let process = self.launcher.spawn(command, Party::Client, move |stream, line, is_complete| {
+                let now = Instant::now();
+                let mut log = lock(&log);
+                let at = now - log.start;
+                log.add_line(at, stream, line, is_complete);
             })?;
             let log = &mut *lock(&self.log);
             let operation =
@@ -153,6 +219,12 @@ impl<'a> Client<'a> {
         let names = self.launcher.observer.follow(addresses)?;
         self.log().sockets.followed.extend_from_slice(&names);
         self.sample().map(|_| names)
+    }
+
+    /// Makes all processes in the targets count as the client, whose servers are at `endpoints`. Returns false if there
+    /// is no such target.
+    pub(super) fn include_targets(&mut self, endpoints: &[SocketAddr]) -> Result<bool> {
+        Ok(!self.launcher.observer.follow(endpoints)?.is_empty())
     }
 
     pub(super) fn unfollow(&mut self) -> Result<()> {

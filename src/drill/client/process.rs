@@ -1,4 +1,4 @@
-//! Starts the client or a request command, and reads its lines.
+//! Starts the client, a request command or a check, and reads its lines.
 
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::fchown;
@@ -11,21 +11,36 @@ use anyhow::{Context, Result};
 
 use super::log::{Printed, message};
 use super::output;
+use crate::cleanup::guard::{Guard, Script};
 use crate::cleanup::job::Job;
-use crate::drill::context::RoundContext;
+use crate::drill::context::ETCDCTL_ENDPOINTS;
 use crate::drill::spec::{Patterns, Stream};
 use crate::error::Missing;
 use crate::linux::netns::NetNs;
+use crate::linux::process::privilege::Privilege;
 use crate::linux::process::pty;
 use crate::linux::thread::{lock, start};
 use crate::ops::ObserverHandle;
 
-pub(super) struct Launcher<'a> {
-    pub(super) context: &'a RoundContext<'a>,
-    pub(super) patterns: &'a Patterns,
+pub(super) struct Launcher {
+    /// Has the environment and the directory of every command.
+    pub(super) template: Script,
+    pub(super) privilege: Privilege,
+    pub(super) guard: Guard,
+    pub(super) patterns: Patterns,
     /// The client's namespace. `None` means playdead's own.
     pub(super) namespace: Option<Arc<NetNs>>,
     pub(super) observer: ObserverHandle,
+    /// With `--etcd`, the endpoints that a new check gets.
+    pub(super) healthy_endpoints: Option<String>,
+}
+
+/// Whose traffic a command causes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Party {
+    Client,
+    /// With `--etcd`, a check is outside the client's scope, so that it neither meets a fault nor counts as a hit.
+    Check,
 }
 
 /// Dropping it kills its process group.
@@ -36,14 +51,23 @@ pub(super) struct Process {
     printed: Arc<Mutex<Printed>>,
 }
 
-impl Launcher<'_> {
+impl Launcher {
     /// `on_line` is as for [`output::read`].
     pub(super) fn spawn(
         &mut self,
         command: &str,
+        party: Party,
         mut on_line: impl FnMut(Stream, &str, bool) + Send + 'static,
     ) -> Result<Process> {
-        let RoundContext { setup, guard, .. } = self.context;
+        let mut script = Script { command: command.to_owned(), ..self.template.clone() };
+        let mut is_observed = true;
+        if party == Party::Check
+            && let Some(endpoints) = &self.healthy_endpoints
+        {
+            script.env.insert(ETCDCTL_ENDPOINTS.into(), endpoints.clone());
+            is_observed = false;
+        }
+
         // Most programs buffer their stdout unless it is a terminal.
         let (stdout, terminal) = pty::open().map_err(|error| {
             Missing::new(format!(
@@ -51,19 +75,21 @@ impl Launcher<'_> {
             ))
         })?;
         let (stderr, pipe) = std::io::pipe()?;
-        if let Some(user) = setup.privilege.user() {
+        if let Some(user) = self.privilege.user() {
             // Otherwise the client could not open /dev/stdout and /dev/stderr.
             fchown(&terminal, Some(user.uid.as_raw()), None)?;
             fchown(&pipe, Some(user.uid.as_raw()), None)?;
         }
-        let job = Job::start_step(setup.script(command), guard, |shell| {
-            setup.privilege.apply(shell.stdout(terminal).stderr(pipe));
+        let job = Job::start_step(script, &self.guard, |shell| {
+            self.privilege.apply(shell.stdout(terminal).stderr(pipe));
             let child = match &self.namespace {
                 Some(ns) => ns.run_with_etc(|| shell.spawn())?,
                 None => shell.spawn(),
             }?;
             // The shell is still waiting for its command.
-            self.observer.add(child.id())?;
+            if is_observed {
+                self.observer.add(child.id())?;
+            }
             Ok(child)
         })?;
         let (printed, stop_reading) = (Arc::new(Mutex::new(Printed::default())), Arc::new(AtomicBool::new(false)));

@@ -1,6 +1,7 @@
 //! What the client's sockets have done in one round. All times count from the start of the round.
 
 use std::collections::{BTreeSet, HashMap};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::fault::Contact;
@@ -121,6 +122,20 @@ impl Activity {
         }
     }
 
+    /// The traffic with the peers only, of which those at `failing` remain peers.
+    pub(in crate::drill) fn focused_on(&self, failing: &BTreeSet<SocketAddr>) -> Self {
+        let mut focused = self.clone();
+        focused.exchanges.retain(|timed| timed.exchange.is_peer);
+        for TimedExchange { exchange, .. } in &mut focused.exchanges {
+            exchange.is_peer = failing.contains(&exchange.contact.endpoint);
+        }
+
+        focused.connections.retain(|connection| failing.contains(&connection.last.tcp.remote));
+        let open = focused.connections.iter().enumerate().filter(|(_, connection)| connection.closed.is_none());
+        focused.open = open.map(|(position, connection)| (connection.last.tcp.inode, position)).collect();
+        focused
+    }
+
     pub(in crate::drill) fn last_sample(&self) -> Duration {
         self.sample_times.last().copied().unwrap_or_default()
     }
@@ -165,7 +180,7 @@ impl Activity {
         })
     }
 
-    fn open_connections(&self) -> impl Iterator<Item = &Connection> {
+    pub(super) fn open_connections(&self) -> impl Iterator<Item = &Connection> {
         self.open.values().map(|position| &self.connections[*position])
     }
 

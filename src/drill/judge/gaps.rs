@@ -31,21 +31,37 @@ impl Evidence<'_> {
         self.last_success_during_fault().is_none()
     }
 
-    /// Whether errors kept returning between the client's successes. They have stopped only if none has come for twice
-    /// as long as their longest interval, because a client may choose its server at random.
-    pub(super) fn is_partly_down(&self) -> bool {
-        let fault = self.fault;
-        let end = fault.ended();
-        let events = self.trace.since(fault.requested).iter().take_while(|event| event.at < end);
-        let errors: Vec<_> = events.filter(|event| event.error().is_some()).map(|event| event.at).collect();
-        let Some(&last_error) = errors.last() else { return false };
+    /// The times of the errors under the fault.
+    pub(super) fn errors_during_fault(&self) -> Vec<Duration> {
+        let end = self.fault.ended();
+        let events = self.trace.since(self.fault.requested).iter().take_while(|event| event.at < end);
+        events.filter(|event| event.error().is_some()).map(|event| event.at).collect()
+    }
 
-        let earliest_success = self.earliest_success_during_fault();
-        if !self.trace.successes().any(|at| (earliest_success..last_error).contains(&at)) {
-            return false;
-        }
+    /// Errors have stopped only if none has come for `least`, and for twice as long as their longest interval, because a
+    /// client may choose its server at random.
+    pub(super) fn have_errors_stopped(&self, least: Duration) -> bool {
+        let errors = self.errors_during_fault();
+        let Some(&last_error) = errors.last() else { return true };
         let longest_interval = errors.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max().unwrap_or_default();
-        end < last_error + self.pace.settle.max(longest_interval * 2)
+        self.fault.ended() >= last_error + least.max(longest_interval * 2)
+    }
+
+    /// Whether the client had successes under the fault, and later errors that did not stop.
+    pub(super) fn is_partly_down(&self) -> bool {
+        self.has_success_before_last_error(self.earliest_success_during_fault())
+            && !self.have_errors_stopped(self.pace.settle)
+    }
+
+    /// The same, except for a client that only succeeds until its first error, as one with a stale cache does.
+    pub(super) fn do_errors_keep_returning(&self) -> bool {
+        let first_error = self.errors_during_fault().first().copied();
+        self.is_partly_down() && first_error.is_some_and(|first| self.has_success_before_last_error(first))
+    }
+
+    fn has_success_before_last_error(&self, since: Duration) -> bool {
+        let Some(&last_error) = self.errors_during_fault().last() else { return false };
+        self.trace.successes().any(|at| (since..last_error).contains(&at))
     }
 
     /// The reason why the round fails `--max-gap`.
@@ -79,18 +95,23 @@ impl Evidence<'_> {
         if self.limits.allows_offline {
             return false;
         }
-        let end = self.fault.ended();
+        self.longest_time_without(self.replacement_traffic(), self.fault.active)
+            .is_none_or(|time| time > limit + MARGIN)
+    }
 
-        let mut is_served = false;
-        let mut last_served = self.fault.active;
-        for timed in self.replacement_traffic() {
-            if self.trace.pauses.unpaused(last_served, timed.after) > limit + MARGIN {
-                return true;
-            }
-            is_served = true;
-            last_served = timed.before;
+    /// The longest time without this traffic, from `start` to the end of the fault. `None` if there was no traffic.
+    pub(super) fn longest_time_without<'t>(
+        &self,
+        traffic: impl Iterator<Item = &'t TimedExchange>,
+        start: Duration,
+    ) -> Option<Duration> {
+        let mut longest = None;
+        let mut last = start;
+        for timed in traffic.filter(|timed| timed.before > start) {
+            longest = longest.max(Some(self.trace.pauses.unpaused(last, timed.after)));
+            last = timed.before;
         }
-        !is_served || self.trace.pauses.unpaused(last_served, end) > limit + MARGIN
+        Some(longest?.max(self.trace.pauses.unpaused(last, self.fault.ended())))
     }
 
     /// The other server with which the client worked steadily at the end of the fault.

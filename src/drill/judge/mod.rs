@@ -4,9 +4,11 @@
 mod activity;
 mod bounds;
 mod doubt;
+mod etcd;
 mod gaps;
 mod hint;
 mod measured;
+mod members;
 mod missed;
 mod overdue;
 mod pauses;
@@ -25,6 +27,7 @@ use std::time::Duration;
 pub(super) use self::activity::Activity;
 pub(super) use self::bounds::unobserved;
 use self::doubt::Doubt;
+pub(super) use self::etcd::{EtcdHistory, FailedCheck};
 use self::measured::Measured;
 pub(super) use self::missed::RELIABLY_INTERRUPTIBLE;
 pub(super) use self::pauses::Assume;
@@ -91,6 +94,8 @@ pub(super) struct FaultHistory {
     pub(super) missed_error: Option<String>,
     /// The ports on which another host counts as a server like the peer, and not as a proxy in front of it.
     pub(super) server_ports: BTreeSet<u16>,
+    /// Only in a round of `--etcd`.
+    pub(super) etcd: Option<EtcdHistory>,
 }
 
 impl FaultHistory {

@@ -88,6 +88,14 @@ impl Trace {
         &self.operations
     }
 
+    /// The median duration of the operations that began after `since` and have ended.
+    pub(in crate::drill) fn usual_operation(&self, since: Duration) -> Option<Duration> {
+        let recent = self.operations.iter().filter(|operation| operation.start >= since);
+        let mut times: Vec<_> = recent.filter_map(|operation| operation.end?.checked_sub(operation.start)).collect();
+        times.sort_unstable();
+        times.get(times.len() / 2).copied()
+    }
+
     /// Whether drill has observed a whole operation without a pause.
     pub(in crate::drill) fn has_unpaused_operation(&self) -> bool {
         self.operations.iter().any(|operation| match operation.end {
@@ -104,7 +112,7 @@ impl Trace {
         self.since(since).iter().find_map(|sample| Some((sample.at, sample.error()?)))
     }
 
-    pub(super) fn last_error(&self) -> Option<(Duration, &str)> {
+    pub(in crate::drill) fn last_error(&self) -> Option<(Duration, &str)> {
         self.samples.iter().rev().find_map(|sample| Some((sample.at, sample.error()?)))
     }
 

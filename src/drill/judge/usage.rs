@@ -15,16 +15,22 @@ const MAX_CONTROL_BYTES: u64 = 64;
 /// A single message, write or receipt may be an exception, such as a heartbeat or the end of a long reply.
 const REPEATED: usize = 2;
 
-/// Whether the peer keeps sending messages that the client has not asked for.
-fn is_stream(transfers: &[Transfer]) -> bool {
+/// Whether the peer keeps sending messages that the client has not asked for, and the client sends little else.
+pub(super) fn is_stream(transfers: &[Transfer]) -> bool {
+    let bytes_written: u64 = transfers.iter().map(|transfer| transfer.bytes_written).sum();
+    has_unrequested_messages(transfers) && bytes_written <= count_unrequested(transfers) * MAX_CONTROL_BYTES
+}
+
+pub(super) fn has_unrequested_messages(transfers: &[Transfer]) -> bool {
     let receipts = transfers.iter().filter(|transfer| transfer.messages_received > 0).count();
+    receipts >= REPEATED && count_unrequested(transfers) >= REPEATED as u64
+}
+
+/// Each segment of the client, such as a request or a ping, explains one message.
+fn count_unrequested(transfers: &[Transfer]) -> u64 {
     let messages: u64 = transfers.iter().map(|transfer| transfer.messages_received).sum();
     let segments_sent: u64 = transfers.iter().map(|transfer| transfer.segments_sent).sum();
-    let bytes_written: u64 = transfers.iter().map(|transfer| transfer.bytes_written).sum();
-
-    // Each segment of the client, such as a request or a ping, explains one message.
-    let unrequested = messages.saturating_sub(segments_sent);
-    receipts >= REPEATED && unrequested >= REPEATED as u64 && bytes_written <= unrequested * MAX_CONTROL_BYTES
+    messages.saturating_sub(segments_sent)
 }
 
 impl Activity {

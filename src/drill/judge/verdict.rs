@@ -12,17 +12,17 @@ use crate::record::{EvidenceKind, RoundReport, RoundResult};
 const MAX_STUCK: usize = 20;
 
 /// The stalls that the report mentions.
-struct Findings<'a> {
+pub(super) struct Findings<'a> {
     /// Those that exceeded their limit under the fault.
-    during: Vec<Stall<'a>>,
+    pub(super) during: Vec<Stall<'a>>,
     /// Those that exceeded their limit after it.
-    after: Vec<Stall<'a>>,
+    pub(super) after: Vec<Stall<'a>>,
     /// Those that had no limit, and that only the heal has ended.
     until_heal: Vec<Stall<'a>>,
 }
 
 impl<'a> Findings<'a> {
-    fn of(evidence: &Evidence<'a>) -> Self {
+    pub(super) fn of(evidence: &Evidence<'a>) -> Self {
         let during = evidence.stalls_during_fault();
         let limits_after = evidence.limits_after_fault().reduced_by(evidence.hidden_recovery_time());
         Self {
@@ -44,6 +44,9 @@ impl<'a> Findings<'a> {
 
 impl<'a> Evidence<'a> {
     pub(super) fn judge_case(&self) -> RoundReport {
+        if let Some(etcd) = &self.fault.etcd {
+            return self.judge_service(etcd);
+        }
         let measured = Measured::new(self);
         let findings = Findings::of(self);
         let failures = self.failures(&measured, &findings);
@@ -79,7 +82,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// The first exit of a long-running client under the fault or after it.
-    fn exit(&self) -> Option<&'a TraceEvent> {
+    pub(super) fn exit(&self) -> Option<&'a TraceEvent> {
         self.trace.since(self.fault.requested).iter().find(|event| matches!(event.observed, Observed::Exit(_)))
     }
 
@@ -96,6 +99,9 @@ impl<'a> Evidence<'a> {
         }
         failures.extend(self.stuck_too_long(&overdue));
         failures.extend(self.excessive_gap());
+        if self.limits.is_strict && self.do_errors_keep_returning() {
+            failures.push("errors kept returning between the successes (--strict)".into());
+        }
 
         let exit_counts = self.exit().is_some_and(|exit| was_healed_in_time || self.overrun(exit.at).is_zero());
         if exit_counts && !self.limits.allows_restart {
@@ -105,7 +111,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// The part of the report that does not depend on the result.
-    fn measurements(&self, measured: &Measured, findings: &Findings) -> RoundReport {
+    pub(super) fn measurements(&self, measured: &Measured, findings: &Findings) -> RoundReport {
         let Self { trace, fault, .. } = *self;
         let (successes, errors) = trace.counts();
         let missing_evidence = self.missing_evidence();

@@ -20,11 +20,13 @@ pub(super) struct Baseline {
     pub(super) pace: Pace,
     /// Whether the service redirected after its start-up.
     pub(super) has_redirects: bool,
+    /// The shortest interval at which the runs of a request command do not pile up. Zero unless they are paced.
+    pub(super) request_interval: Duration,
 }
 
 impl Execution<'_> {
-    /// Observes the client for as long as a fault would last, so that a command has time to exit.
-    pub(super) fn without_fault(&mut self) -> Result<(Baseline, RoundReport)> {
+    /// Observes the working client for `length`, in which a command must have time to exit.
+    pub(super) fn without_fault(&mut self, length: Duration) -> Result<(Baseline, RoundReport)> {
         let Drill { down, settle, limits: Limits { timeout, .. }, .. } = *self.drill;
         let unknown = Pace { period: timeout, slowest_reply: Duration::ZERO, streams: 0, settle };
         let has_exited = |log: &Log| log.last_exit.is_some();
@@ -38,10 +40,10 @@ impl Execution<'_> {
             log.trace
                 .successes()
                 .rfind(|at| *at <= now)
-                .is_some_and(|last| log.trace.pauses.unpaused(warm, last) >= down)
+                .is_some_and(|last| log.trace.pauses.unpaused(warm, last) >= length)
                 && unknown.steady_streak(&log.trace, warm, now, Assume::Best).is_some()
         };
-        let has_error = |log: &Log, now| now >= warm + down && log.trace.first_error(warm).is_some();
+        let has_error = |log: &Log, now| now >= warm + length && log.trace.first_error(warm).is_some();
         let is_silent = |log: &Log, now| {
             let last = log.trace.successes().next_back().unwrap_or(warm);
             log.trace.pauses.unpaused(last, now) > timeout
@@ -70,10 +72,17 @@ impl Execution<'_> {
             text(period)
         );
         let streams = log.sockets.count_streams(warm);
-        let pace = Pace { period, slowest_reply: log.sockets.slowest_reply(), streams, settle };
+        let request_interval = match log.trace.usual_operation(warm) {
+            Some(usual) if self.drill.service.as_ref().is_some_and(|service| service.is_paced) => {
+                (usual * 5 / 4).min(down / 2)
+            }
+            _ => Duration::ZERO,
+        };
+        let pace =
+            Pace { period: period.max(request_interval), slowest_reply: log.sockets.slowest_reply(), streams, settle };
         let has_redirects = log.last_redirect >= Some(warm);
         Ok((
-            Baseline { judge: log.judge.unwrap_or(Judge::Lines), pace, has_redirects },
+            Baseline { judge: log.judge.unwrap_or(Judge::Lines), pace, has_redirects, request_interval },
             judge::baseline(&log.trace, period),
         ))
     }

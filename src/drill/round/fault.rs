@@ -150,6 +150,7 @@ impl Execution<'_> {
             evidence: FaultEvidence::default(),
             missed_error: None,
             server_ports: self.server_ports.clone(),
+            etcd: None,
         };
         if prelude.is_some() {
             self.hang_then_lose_power(&mut fault, &main, pace)?;
@@ -259,7 +260,7 @@ impl Execution<'_> {
     }
 
     /// Adds the limits and the recovery to the timeline.
-    fn mark(&mut self, fault: &FaultHistory, report: &RoundReport) {
+    pub(super) fn mark(&mut self, fault: &FaultHistory, report: &RoundReport) {
         let (limits, start) = (self.drill.limits, fault.recovery_start());
         let marks = [
             (limits.notice.map(|limit| fault.injected + limit), "notice limit"),

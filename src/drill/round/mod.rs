@@ -1,7 +1,9 @@
 //! Executes one round of a drill: `baseline` the one without a fault, and `warm_up` and `fault` the others.
+//! `etcd` has the rounds of `--etcd`, which share one run of their service.
 
 mod advice;
 mod baseline;
+mod etcd;
 mod fault;
 mod roles;
 mod warm_up;
@@ -14,8 +16,9 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 
 use self::baseline::Baseline;
+pub(super) use self::etcd::EtcdRounds;
 use self::roles::Attempt;
-use super::client::{Client, Log};
+use super::client::{Client, Log, Overlap};
 use super::context::RoundContext;
 use super::judge::{Assume, Pace, Streak, Trace};
 use crate::cluster::{Aliases, Node};
@@ -25,7 +28,7 @@ use crate::fault::time::text;
 use crate::inject::{NetnsSelector, Sockets};
 use crate::linux::thread::lock;
 use crate::ops::{ObserveRequest, ObserverHandle, TargetSelector};
-use crate::record::{Event, Mark, RoundResult};
+use crate::record::{Event, Mark, RoundReport, RoundResult};
 use crate::recorded_run::Failure;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -55,7 +58,7 @@ struct Execution<'a> {
     /// See [`FaultHistory::server_ports`](super::judge::FaultHistory::server_ports).
     server_ports: BTreeSet<u16>,
     shared: &'a Shared,
-    client: Client<'a>,
+    client: &'a mut Client,
     netlink_sockets: Sockets,
     /// Points in time for the timeline, with their labels.
     marks: Vec<(Duration, &'static str)>,
@@ -66,9 +69,7 @@ impl Round<'_> {
     pub(super) fn run(&self, context: &RoundContext, shared: &Shared) -> Result<(), Failure> {
         let report = self.run_on_current_roles(context, shared)?;
         shared.has_failed_round.fetch_or(report.result == RoundResult::Failed, Ordering::Relaxed);
-        let reasons = report.reasons.join("; ");
-        context.record.add(Event::Round(Box::new(report)));
-        if reasons.is_empty() { Ok(()) } else { Err(Failure::Unmet(reasons)) }
+        record_report(context, report)
     }
 
     fn attempt(&self, context: &RoundContext, shared: &Shared, roles: &Aliases) -> Result<Attempt> {
@@ -77,9 +78,17 @@ impl Round<'_> {
         let faults = self.plan_example(context, shared)?;
         let server_ports = server_ports(context, &faults);
         let observer = self.observe(context, faults)?;
-        let client =
+        let mut client =
             Client::new(context, drill, baseline.map_or(drill.judge, |baseline| Some(baseline.judge)), observer)?;
         client.log().accepts_redirects = baseline.is_none_or(|baseline| baseline.has_redirects);
+        if let Some(requests) = &mut client.requests
+            && drill.service.as_ref().is_some_and(|service| service.is_paced)
+        {
+            match baseline {
+                Some(baseline) => requests.every = requests.every.max(baseline.request_interval),
+                None => requests.overlap = Overlap::After(drill.down / 2),
+            }
+        }
         let mut execution = Execution {
             context,
             drill,
@@ -87,7 +96,7 @@ impl Round<'_> {
             roles,
             server_ports,
             shared,
-            client,
+            client: &mut client,
             netlink_sockets: Sockets::default(),
             marks: Vec::new(),
         };
@@ -95,7 +104,7 @@ impl Round<'_> {
         execution.phase(if drill.command.is_some() { "starting the client" } else { "sending requests" });
         let result = match self.kind.zip(baseline) {
             Some((kind, baseline)) => execution.with_fault(kind, baseline.pace),
-            None => execution.without_fault().map(|(found, report)| {
+            None => execution.without_fault(drill.down).map(|(found, report)| {
                 shared.baseline.get_or_init(|| found);
                 Attempt::Finished(Box::new(report))
             }),
@@ -129,6 +138,13 @@ impl Round<'_> {
         }
         Ok(observer)
     }
+}
+
+/// Returns the reasons of a round that has not passed as its failure.
+fn record_report(context: &RoundContext, report: RoundReport) -> Result<(), Failure> {
+    let reasons = report.reasons.join("; ");
+    context.record.add(Event::Round(Box::new(report)));
+    if reasons.is_empty() { Ok(()) } else { Err(Failure::Unmet(reasons)) }
 }
 
 /// The ports of the peers, and those of the cluster's members.

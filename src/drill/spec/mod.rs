@@ -1,5 +1,6 @@
 //! The options of a drill, and the rounds and faults that follow from them.
 
+mod kind;
 mod patterns;
 mod request;
 
@@ -7,6 +8,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use self::kind::DrillKind;
+pub(super) use self::kind::{Action, Demand, EtcdPlan, Victims};
 pub(super) use self::patterns::{Class, Stream};
 pub(crate) use self::patterns::{Pattern, Patterns};
 pub(crate) use self::request::Request;
@@ -14,63 +17,6 @@ use crate::cluster::Cluster;
 use crate::fault::time::seconds;
 use crate::fault::{Connections, FaultRequest, Kind, Lifetime, OpenConnections, ProgramScope, Shape};
 use crate::ops::{Inside, TargetSelector};
-
-/// The failures that a drill can inject.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
-pub(crate) enum DrillKind {
-    /// Close open connections and refuse new ones, as after `kill -9`.
-    DeadProcess,
-    /// Accept connections but never reply, as after SIGSTOP.
-    HungProcess,
-    /// Drop all packets, as if the cable were unplugged.
-    DeadHost,
-    /// Drop the packets of open connections for good, as a NAT does that has lost its state.
-    #[cfg_attr(feature = "cli", value(alias = "forgotten-connections"))]
-    Forgotten,
-    /// Hang, drop all packets, then reset the connections from before.
-    PowerCycle,
-    /// Delay all packets.
-    Slow,
-}
-
-impl DrillKind {
-    const DEFAULT: [Self; 5] =
-        [Self::DeadProcess, Self::HungProcess, Self::DeadHost, Self::Forgotten, Self::PowerCycle];
-
-    /// Those that are not also the name of a fault.
-    pub(crate) const COMPOSED: [Self; 2] = [Self::Forgotten, Self::PowerCycle];
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::DeadProcess => "dead-process",
-            Self::HungProcess => "hung-process",
-            Self::DeadHost => "dead-host",
-            Self::Forgotten => "forgotten",
-            Self::PowerCycle => "power-cycle",
-            Self::Slow => "slow",
-        }
-    }
-
-    pub(super) fn is_healed(self) -> bool {
-        self != Self::Forgotten
-    }
-
-    /// Whether the peer never answers on the old connections again.
-    pub(super) fn loses_connections(self) -> bool {
-        matches!(self, Self::Forgotten | Self::PowerCycle)
-    }
-
-    /// Whether the peer can still serve the client under the fault.
-    pub(super) fn leaves_peer_usable(self) -> bool {
-        matches!(self, Self::Forgotten | Self::Slow)
-    }
-
-    /// Whether a client without a timeout can wait forever under the fault.
-    pub(super) fn can_hang_client(self) -> bool {
-        !matches!(self, Self::DeadProcess | Self::Slow)
-    }
-}
 
 /// What counts as one operation of the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,6 +45,8 @@ pub(crate) struct Limits {
     pub(crate) allows_restart: bool,
     /// Whether the client may succeed under a fault without another server.
     pub(crate) allows_offline: bool,
+    /// Whether errors that keep returning between successes fail a round.
+    pub(crate) is_strict: bool,
 }
 
 impl Limits {
@@ -113,10 +61,21 @@ pub(crate) struct Service {
     pub(crate) request: Request,
     /// The interval between requests.
     pub(crate) every: Duration,
+    /// Whether the round without a fault may lengthen that interval for a slow shell command.
+    pub(crate) is_paced: bool,
+}
+
+/// The shell commands that `--etcd` runs beside the requests.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct EtcdChecks {
+    pub(crate) always: Option<String>,
+    pub(crate) when_alone: Option<String>,
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct Drill {
+    /// Set with `--etcd`. The peers are then the members, and each round chooses among them.
+    pub(crate) etcd: Option<EtcdChecks>,
     /// The client, quoted for the shell. `None` for a service that is already running.
     pub(crate) command: Option<String>,
     pub(crate) service: Option<Service>,
@@ -130,7 +89,7 @@ pub(crate) struct Drill {
     /// The name, peers and filters of every fault. Each round sets the kind.
     pub(crate) request: FaultRequest,
     pub(crate) selectors: Vec<TargetSelector>,
-    /// Empty means [`DrillKind::DEFAULT`].
+    /// Empty means the default kinds.
     pub(crate) kinds: Vec<DrillKind>,
     pub(crate) down: Duration,
     /// The delay of `slow` in each direction.
@@ -154,7 +113,8 @@ impl Drill {
     pub(super) fn about(&self) -> String {
         let running = || self.service.as_ref().map(|service| format!("the service behind `{}`", service.request));
         let client = self.command.as_ref().map(|command| format!("`{command}`")).or_else(running);
-        format!("How {} copes with failures of {}.", client.unwrap_or_default(), self.peers())
+        let peers = if self.etcd.is_some() { "etcd".into() } else { self.peers() };
+        format!("How {} copes with failures of {peers}.", client.unwrap_or_default())
     }
 
     pub(super) fn notes(&self) -> Vec<String> {
@@ -167,7 +127,11 @@ impl Drill {
     }
 
     fn kinds(&self) -> &[DrillKind] {
-        if self.kinds.is_empty() { &DrillKind::DEFAULT } else { &self.kinds }
+        match (&self.kinds[..], &self.etcd) {
+            ([], None) => &DrillKind::DEFAULT,
+            ([], Some(_)) => &DrillKind::ETCD,
+            (kinds, _) => kinds,
+        }
     }
 
     /// Validates the options without resolving any names.
@@ -197,8 +161,29 @@ impl Drill {
         if self.service.as_ref().is_some_and(|service| service.every >= self.down) {
             return Err("--every must be shorter than --down, or the fault could fall between two requests".into());
         }
+        if let Some(checks) = &self.etcd {
+            return self.check_etcd_kinds(checks);
+        }
+        if let Some(kind) = self.kinds.iter().find(|kind| kind.needs_etcd()) {
+            return Err(format!("--kinds {} needs --etcd", kind.name()));
+        }
         let mut requests = self.kinds().iter().flat_map(|kind| self.fault_requests(*kind));
         requests.try_for_each(|request| cluster.check_request(&request))
+    }
+
+    fn check_etcd_kinds(&self, checks: &EtcdChecks) -> Result<(), String> {
+        let mut has_lonely_round = false;
+        for kind in self.kinds() {
+            let Some(plan) = kind.etcd_plan() else {
+                let known = DrillKind::ETCD.map(DrillKind::name).join(", ");
+                return Err(format!("{} is not a round of --etcd; rounds: {known}", kind.name()));
+            };
+            has_lonely_round |= plan.leaves_service_alone();
+        }
+        if checks.when_alone.is_some() && !has_lonely_round {
+            return Err("--when-alone would never run; add all-refused or all-silent to --kinds".into());
+        }
+        Ok(())
     }
 
     /// The round without a fault, and then one for each kind.
@@ -212,16 +197,19 @@ impl Drill {
         rounds
     }
 
-    /// The fault of a round, followed by the one that replaces it after `down`, if any.
+    /// The fault that the client sees in a round, followed by the one that replaces it after `down`, if any.
     fn fault_requests(&self, kind: DrillKind) -> Vec<FaultRequest> {
         let request = |kind: Kind| {
             let connects_to = self.request.connects_to.clone().filter(|_| kind.needs_port());
             FaultRequest { kind, connects_to, lifetime: Lifetime::Held, ..self.request.clone() }.with_default_ports()
         };
         match kind {
-            DrillKind::DeadProcess => vec![request(Kind::DeadProcess(OpenConnections::Fin))],
+            DrillKind::DeadProcess | DrillKind::FlapProcess | DrillKind::AllRefused => {
+                vec![request(Kind::DeadProcess(OpenConnections::Fin))]
+            }
             DrillKind::HungProcess => vec![request(Kind::HungProcess(None))],
-            DrillKind::DeadHost => vec![request(Kind::DeadHost)],
+            DrillKind::DeadHost | DrillKind::FlapHost | DrillKind::AllSilent => vec![request(Kind::DeadHost)],
+            DrillKind::NoQuorum | DrillKind::Election | DrillKind::AllRestart => Vec::new(),
             DrillKind::Forgotten => vec![FaultRequest { connections: Connections::Open, ..request(Kind::DeadHost) }],
             DrillKind::Slow => vec![request(Kind::Slow(Shape::with_delay(self.delay)))],
             DrillKind::PowerCycle => [Kind::DeadHost, Kind::Rebooted]
@@ -235,6 +223,9 @@ impl Round<'_> {
     /// Describes the round in one line.
     pub(super) fn describe(&self) -> String {
         let Some(kind) = self.kind else { return "no fault".into() };
+        if self.drill.etcd.is_some() {
+            return kind.name().into();
+        }
         let lasts = if kind.is_healed() { format!(" for {}", seconds(self.drill.down)) } else { String::new() };
         format!("{} {}{lasts}", kind.name(), self.drill.peers())
     }
@@ -251,7 +242,8 @@ impl Round<'_> {
 
     /// A fault with the peers of the drill, also in the round without one.
     pub(super) fn example_fault(&self) -> FaultRequest {
-        self.for_this_round(self.drill.fault_requests(self.kind.unwrap_or(self.drill.kinds()[0])).swap_remove(0))
+        let kind = if self.drill.etcd.is_some() { DrillKind::DeadHost } else { self.drill.kinds()[0] };
+        self.for_this_round(self.drill.fault_requests(self.kind.unwrap_or(kind)).swap_remove(0))
     }
 
     /// The hung process with which a power cycle begins. It acknowledges a request or a handshake, so that the client

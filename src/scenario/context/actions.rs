@@ -6,12 +6,12 @@ use anyhow::{Result, bail};
 
 use super::ScenarioContext;
 use crate::cleanup::guard::{CleanupAction, Script};
+use crate::cleanup::node_action::{lab_name, node_variables};
 use crate::cleanup::verb::Verb;
 use crate::cleanup::work::WorkDirectory;
-use crate::cluster::{Commands, KubePod, Node, NodeLocation};
+use crate::cluster::{Commands, KubePod, Node};
 use crate::error::Usage;
 use crate::lab;
-use crate::linux::container::Control;
 use crate::scenario::file::{Action, Inject, Names};
 
 impl ScenarioContext {
@@ -22,20 +22,14 @@ impl ScenarioContext {
         }
         let node = node.and_then(|name| self.node(name));
         let via = node.and_then(Node::via).cloned();
-        if let Some(node) = node.filter(|node| via.is_none() && node.addresses.is_empty()) {
-            self.cluster.resolve(|other| other == node)?;
-        }
-        let node_env = node.into_iter().flat_map(|node| {
-            let netns = node.location.as_ref().and_then(NodeLocation::netns_name);
-            let address = self.cluster.last_known_addresses(&node.name).first().map(ToString::to_string);
-            let name = Some(node.name.clone());
-            [("PLAYDEAD_NODE", name), ("PLAYDEAD_ADDRESS", address), ("PLAYDEAD_NETNS", netns)]
-        });
+        let mut env: BTreeMap<_, _> = self.scenario.env.clone().into_iter().collect();
         // The work directory does not exist on remote nodes.
-        let work = via.is_none().then(|| self.work.value());
-        let own = [(WorkDirectory::VARIABLE, work)].into_iter().chain(node_env);
-        let own = own.filter_map(|(name, value)| Some((name.to_owned(), value?)));
-        let env = self.scenario.env.clone().into_iter().chain(own).collect();
+        if via.is_none() {
+            env.insert(WorkDirectory::VARIABLE.into(), self.work.value());
+        }
+        if let Some(node) = node {
+            env.extend(node_variables(&self.cluster, node)?);
+        }
         let as_caller = via.is_some() && node.is_some_and(|node| node.as_caller);
         Ok(Script { command: command.to_owned(), env, directory: self.directory.clone(), via, as_caller })
     }
@@ -43,29 +37,13 @@ impl ScenarioContext {
     /// Returns the action that applies `verb` to a node, in a form that the guard can also run after a crash.
     pub(in crate::scenario) fn action(&self, name: &str, verb: Verb) -> Result<CleanupAction> {
         let own = self.node(name);
-        if let Some((node, command)) = own.and_then(|node| Some((node, command_for(&node.commands, verb)?))) {
-            let (directory, as_caller) = (node.directory.clone(), node.as_caller);
-            let script = Script { directory, as_caller, ..self.script(command, Some(name))? };
-            return Ok(CleanupAction::Run(name.to_owned(), script));
+        if let Some(node) = own
+            && let Some(action) = CleanupAction::on_node(node, verb, |command| self.script(command, Some(name)))?
+        {
+            return Ok(action);
         }
-        if let Some(pod) = own.and_then(|node| node.pod.clone()) {
-            let Some(control) = control_for(verb).filter(|control| pod.supports(*control)) else {
-                bail!(
-                    "cannot {} pod {name}; --kube supports only kill, stop, start and restart, for pods of a StatefulSet",
-                    verb.name()
-                );
-            };
-            return Ok(CleanupAction::Pod { node: name.to_owned(), pod, control });
-        }
-        if let Some((container, control)) = own.and_then(Node::container).zip(control_for(verb)) {
-            return Ok(CleanupAction::Container { node: name.to_owned(), container: container.to_owned(), control });
-        }
-        if let Some(node) = own.and_then(lab_name).or(self.lab.as_ref().map(|lab| format!("{lab}/{name}"))) {
-            let has_etcd = lab::node(None, &node)?.role.is_etcd();
-            if !has_etcd && !matches!(verb, Verb::Plug | Verb::Unplug) {
-                bail!("cannot {} node {name}: it does not run etcd and supports only unplug and plug", verb.name());
-            }
-            return Ok(CleanupAction::Lab(node, verb));
+        if let Some(lab) = &self.lab {
+            return CleanupAction::in_lab(name, format!("{lab}/{name}"), verb);
         }
         if own.is_some_and(|node| node.group.is_some()) {
             bail!("cannot {} service {name}; use a dead-host fault, or a nodes file with commands", verb.name());
@@ -124,35 +102,4 @@ impl ScenarioContext {
         }
         Ok(repairs)
     }
-}
-
-fn command_for(commands: &Commands, verb: Verb) -> Option<&str> {
-    let command = match verb {
-        Verb::Kill => &commands.kill,
-        Verb::Stop => &commands.stop,
-        Verb::Start => &commands.start,
-        Verb::Pause => &commands.pause,
-        Verb::Resume => &commands.resume,
-        Verb::Unplug => &commands.unplug,
-        Verb::Plug => &commands.plug,
-    };
-    command.as_deref()
-}
-
-fn control_for(verb: Verb) -> Option<Control> {
-    match verb {
-        Verb::Kill => Some(Control::Kill),
-        Verb::Stop => Some(Control::Stop),
-        Verb::Start => Some(Control::Start),
-        Verb::Pause => Some(Control::Pause),
-        Verb::Resume => Some(Control::Resume),
-        Verb::Unplug | Verb::Plug => None,
-    }
-}
-
-/// Returns `LAB/NODE` if the node belongs to a lab.
-fn lab_name(node: &Node) -> Option<String> {
-    let Some(NodeLocation::Lab(name)) = &node.location else { return None };
-    let node = lab::node(None, name).ok()?;
-    Some(format!("{}/{}", node.lab, node.name))
 }

@@ -31,7 +31,7 @@ const LAYERS: [(&str, &[&str]); 22] = [
         "scenario",
         &["cleanup", "cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record", "recorded_run", "session"],
     ),
-    ("drill", &["cleanup", "cluster", "fault", "inject", "linux", "mask", "ops", "record", "recorded_run"]),
+    ("drill", &["cleanup", "cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record", "recorded_run"]),
     (
         "cli",
         &[

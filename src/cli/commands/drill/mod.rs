@@ -1,20 +1,25 @@
 //! `playdead drill`: builds the drill, runs it and reports its progress.
 
+mod etcd;
+mod etcd_report;
+mod options;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use self::etcd_report::EtcdSummary;
+use super::run::cancel_on_signals;
 use super::run::dry_run::{self, Heading};
-use super::run::{cancel_on_signals, shell_command};
+use crate::cleanup::cancel::CancelToken;
 use crate::cli::args::DrillArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{child, logging, out, privileges};
-use crate::drill::{self, DRILL_NAME, Drill, DrillKind, Judge, Limits, Patterns, Service, Setup};
+use crate::drill::{self, DRILL_NAME, Limits, Setup};
 use crate::error::Usage;
 use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::sudo_user;
@@ -22,12 +27,11 @@ use crate::ops::{self, Credentials, TargetSelector};
 use crate::record::{self, Event, Owner, Record, RunResult, Stamped};
 use crate::session::sudo;
 
-const DEFAULT_DELAY: Duration = Duration::from_millis(500);
-const DEFAULT_EVERY: Duration = Duration::from_millis(200);
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
-
 pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -> Result<ExitCode> {
-    let mut drill = drill(selection, args)?;
+    let mut drill = options::drill(selection, args)?;
+    if args.etcd.is_some() {
+        return etcd::run(selection, args, drill, json);
+    }
     drill.check(&selection.cluster).map_err(Usage)?;
     let privilege = child::privilege(args.user.as_deref(), args.privileged)?;
     let cluster = &selection.cluster;
@@ -54,23 +58,30 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
     }
 
     let nodes = executor.cluster.names();
-    let setup = Setup::new(drill, executor, privilege)?;
+    let limits = drill.limits;
+    let setup = Setup::new(drill, executor, None, privilege)?;
     let listing = drill::check(&setup, args.dry_run)?;
     if args.dry_run {
         let heading = Heading { title: DRILL_NAME, name: DRILL_NAME, seed: 0, nodes: &nodes };
         return dry_run::print(&heading, &listing, json);
     }
+    run_and_report(&setup, args, limits, None, &cancel_on_signals()?, json)
+}
 
+fn run_and_report(
+    setup: &Setup,
+    args: &DrillArgs,
+    limits: Limits,
+    etcd: Option<EtcdSummary>,
+    cancel: &CancelToken,
+    json: bool,
+) -> Result<ExitCode> {
     let owner = sudo_user()?.map(|user| Owner { user: user.uid, group: user.gid });
     let record = Record::open(args.out.as_deref(), owner, progress())?;
-    let ended = drill::run(&setup, &record, &cancel_on_signals()?)?;
+    let ended = drill::run(setup, &record, cancel)?;
     let written = record.finish();
-    let report = report::Report {
-        ended: &ended,
-        events: &record.events(),
-        out: args.out.as_deref(),
-        limits_hangs: args.notice_within.is_some() || args.max_gap.is_some(),
-    };
+
+    let report = report::Report { ended: &ended, events: &record.events(), out: args.out.as_deref(), limits, etcd };
     if json {
         out::print_json(&report.document())?;
     } else {
@@ -78,37 +89,6 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
     }
     ended.error.map_or(written, Err)?;
     Ok(if ended.outcome == RunResult::Passed { ExitCode::SUCCESS } else { ExitCode::from(3) })
-}
-
-fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
-    child::check_program(&args.command)?;
-    if args.delay.is_some() && !args.kinds.contains(&DrillKind::Slow) {
-        bail!(Usage("--delay applies only to slow; add slow to --kinds".into()));
-    }
-    let request = args.fault_request();
-    Ok(Drill {
-        command: (!args.command.is_empty()).then(|| shell_command(&args.command)).transpose()?,
-        service: args.request.clone().map(|request| Service { request, every: args.every.unwrap_or(DEFAULT_EVERY) }),
-        jobs: args.jobs(),
-        is_inside: args.inside,
-        judge: args.request.as_ref().map_or(args.judge, |_| Some(Judge::Requests)),
-        patterns: Patterns { ok: args.ok.clone(), error: args.error.clone() },
-        selectors: selection.fault_selectors(&request.peers)?,
-        request,
-        kinds: args.kinds.clone(),
-        down: args.down,
-        delay: args.delay.unwrap_or(DEFAULT_DELAY),
-        settle: args.settle,
-        limits: Limits {
-            notice: args.notice_within,
-            recover: args.recover_within,
-            gap: args.max_gap,
-            stuck: args.stuck_within,
-            timeout: args.timeout.unwrap_or(DEFAULT_TIMEOUT.max(args.down)),
-            allows_restart: args.allow_restart,
-            allows_offline: args.allow_offline,
-        },
-    })
 }
 
 /// Returns an event handler that reports on stderr. A terminal shows the phase of a round beside a spinner; other

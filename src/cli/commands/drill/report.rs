@@ -1,11 +1,14 @@
 //! Renders the result of a drill.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde_json::{Value, json};
 
+use super::etcd_report::{EtcdSummary, describe_result};
+use super::options::DEFAULT_LIMIT;
 use crate::cli::logging;
+use crate::drill::Limits;
 use crate::mask::mask;
 use crate::record::{Event, FORMAT, RoundReport, RoundResult, RunResult, Stamped, line, truncate, wrapped};
 use crate::recorded_run::Ended;
@@ -23,18 +26,21 @@ pub(super) struct Report<'a> {
     pub(super) ended: &'a Ended,
     pub(super) events: &'a [Stamped],
     pub(super) out: Option<&'a Path>,
-    /// Whether a client that hangs under a fault would have failed.
-    pub(super) limits_hangs: bool,
+    pub(super) limits: Limits,
+    pub(super) etcd: Option<EtcdSummary>,
 }
 
 impl Report<'_> {
     fn rounds(&self) -> Vec<&RoundReport> {
-        // Parallel rounds end in any order.
-        let rounds = self.events.iter().filter_map(|Stamped { step, event, .. }| match event {
-            Event::Round(round) => Some((step, &**round)),
-            _ => None,
-        });
-        rounds.collect::<BTreeMap<_, _>>().into_values().collect()
+        let mut rounds = Vec::new();
+        for Stamped { step, event, .. } in self.events {
+            if let Event::Round(round) = event {
+                rounds.push((step.as_deref().unwrap_or_default(), &**round));
+            }
+        }
+        // Parallel rounds end in any order. The turns of one round are in order already.
+        rounds.sort_by_key(|(step, _)| step.split('.').next().and_then(|number| number.parse::<usize>().ok()));
+        rounds.into_iter().map(|(_, round)| round).collect()
     }
 
     fn took_ms(&self) -> f64 {
@@ -42,23 +48,33 @@ impl Report<'_> {
     }
 
     pub(super) fn document(&self) -> Value {
-        json!({
+        let mut document = json!({
             "format": render::FORMAT,
             "outcome": self.ended.outcome,
             "failed": self.ended.failed.iter().map(|line| mask(line)).collect::<Vec<_>>(),
             "took_ms": self.took_ms(),
             "record": self.out.map(|directory| json!({ "directory": directory, "format": FORMAT })),
             "rounds": self.rounds(),
-        })
+        });
+        if let Some(etcd) = &self.etcd {
+            document["etcd"] = json!(etcd);
+        }
+        document
     }
 
     /// The table, the details that do not fit in it, and the verdict.
     pub(super) fn text(&self) -> String {
         let rounds = self.rounds();
+        if let Some(etcd) = &self.etcd {
+            let mut sections = etcd.sections(&rounds, self.limits);
+            sections.push(self.verdict(&rounds));
+            return sections.join("\n");
+        }
+
         let mut table = table::new(["FAILURE", "FIRST ERROR", "LONGEST GAP", "RECOVERY", "RESULT", "ERROR MESSAGE"]);
         table.add_rows(rounds.iter().map(|round| row(round)));
         let table = (!rounds.is_empty()).then(|| table::text(&table));
-        let sections = table.into_iter().chain(sections(&rounds));
+        let sections = table.into_iter().chain(sections(&rounds, details));
         let followed: BTreeSet<_> = rounds.iter().flat_map(|round| &round.followed).map(String::as_str).collect();
         let followed = (!followed.is_empty())
             .then(|| format!("counted as part of the client: {}\n", line(&Vec::from_iter(followed).join(", "))));
@@ -72,26 +88,47 @@ impl Report<'_> {
 
     fn verdict(&self, rounds: &[&RoundReport]) -> String {
         let faults = rounds.iter().skip(1).filter(|round| round.result != RoundResult::Skipped).count();
-        let (failed, hung) = (self.ended.failed.len(), rounds.iter().filter(|round| round.hung).count());
-        let down = rounds.iter().filter(|round| round.down_throughout).count();
-        let partly_down = rounds.iter().filter(|round| round.partly_down).count();
+        let failed = self.ended.failed.len();
         let verdict = match self.ended.outcome {
             RunResult::Unmet => format!("{failed} of {faults} rounds with a fault did not pass"),
-            RunResult::Passed if hung > 0 => {
-                format!("the client hung in {hung} of {faults} rounds; add --notice-within to fail them")
-            }
-            RunResult::Passed if partly_down > 0 => {
-                format!("passed, but errors continued between the successes in {partly_down} of {faults} rounds")
-            }
-            RunResult::Passed if !self.limits_hangs => "passed; add --notice-within to fail a client that hangs".into(),
-            RunResult::Passed if down > 0 => {
-                format!("passed, but down throughout {down} of {faults} faults; add --max-gap to require a failover")
-            }
+            RunResult::Passed if self.etcd.is_none() => self.describe_pass(rounds, faults),
             outcome => outcome.text().into(),
         };
         let record = self.out.map(|directory| format!("; record saved in {}", directory.display()));
         format!("drill: {verdict} [{:.1} s]{}\n", self.took_ms() / 1e3, record.unwrap_or_default())
     }
+
+    /// Names the rounds that have passed only because no limit was set.
+    fn describe_pass(&self, rounds: &[&RoundReport], faults: usize) -> String {
+        let has_hang_limit = self.limits.notice.is_some();
+        let is_late = |round: &RoundReport| {
+            let is_silent = round.first_error_ms.is_some_and(|ms| ms > DEFAULT_LIMIT.as_secs_f64() * 1e3);
+            is_silent && round.down_throughout && round.closed_ms.is_none() && !has_hang_limit
+        };
+        let hung = kinds(rounds, |round| round.hung || is_late(round));
+        let partly_down = kinds(rounds, |round| round.partly_down && !self.limits.is_strict);
+        let down = kinds(rounds, |round| round.down_throughout);
+
+        let mut lenient =
+            kinds(rounds, |round| hung.contains(&round.kind) || partly_down.contains(&round.kind)).join(", ");
+        lenient.push_str(" passed only because no limit was set");
+        if !hung.is_empty() {
+            let count = hung.len();
+            format!("the client hung in {count} of {faults} rounds; add --notice-within or --strict: {lenient}")
+        } else if !partly_down.is_empty() {
+            format!("passed, but errors continued between the successes; add --strict: {lenient}")
+        } else if !has_hang_limit && self.limits.gap.is_none() {
+            "passed; add --notice-within or --strict to fail a client that hangs".into()
+        } else if !down.is_empty() {
+            format!("passed, but down throughout {}; add --max-gap to require a failover", down.join(", "))
+        } else {
+            RunResult::Passed.text().into()
+        }
+    }
+}
+
+fn kinds(rounds: &[&RoundReport], is_selected: impl Fn(&RoundReport) -> bool) -> Vec<&'static str> {
+    rounds.iter().filter(|round| is_selected(round)).map(|round| round.kind).collect()
 }
 
 /// No wait proves a recovery, so the report states the weakest evidence of a round that passed.
@@ -103,6 +140,9 @@ fn recovery_basis(rounds: &[&RoundReport]) -> Option<String> {
 }
 
 pub(super) fn result(round: &RoundReport) -> String {
+    if let Some(etcd) = &round.etcd {
+        return describe_result(round.result, etcd);
+    }
     let result = match round.result {
         RoundResult::Passed if round.hung => "HUNG",
         RoundResult::Passed => "ok",
@@ -146,7 +186,7 @@ fn row(round: &RoundReport) -> [String; 6] {
 }
 
 /// One section for each round with details. Rounds with the same details share it.
-fn sections(rounds: &[&RoundReport]) -> Vec<String> {
+pub(super) fn sections(rounds: &[&RoundReport], details: fn(&RoundReport) -> String) -> Vec<String> {
     let mut sections: Vec<(Vec<&str>, String)> = Vec::new();
     for (kind, text) in rounds.iter().map(|round| (round.kind, details(round))).filter(|(_, text)| !text.is_empty()) {
         match sections.iter_mut().find(|(_, other)| *other == text) {
@@ -161,8 +201,12 @@ fn details(round: &RoundReport) -> String {
     let is_hidden = |error: &&String| error.chars().count() > MESSAGE_CHARS || !round.stuck.is_empty();
     let error = round.first_error.as_ref().filter(|error| is_hidden(error) && Some(*error) != round.exited.as_ref());
     let error = error.map(|error| format!("first error: {error}"));
+    indented(round.reasons.iter().cloned().chain(error).chain(round.remarks()).collect())
+}
+
+pub(super) fn indented(details: Vec<String>) -> String {
     let mut text = String::new();
-    for detail in round.reasons.iter().cloned().chain(error).chain(round.remarks()) {
+    for detail in details {
         let lines = wrapped(&line(&detail), COLUMNS - 2 * INDENT.len());
         text.extend([INDENT, &lines.join(&format!("\n{INDENT}{INDENT}")), "\n"]);
     }

@@ -77,6 +77,7 @@ impl Case {
             evidence: FaultEvidence::with_witness(Some([3, 1])),
             missed_error: None,
             server_ports: [7000].into(),
+            etcd: None,
         };
         let limits =
             Limits { notice: Some(ms(5000)), recover: Some(ms(5000)), timeout: ms(20_000), ..Limits::default() };

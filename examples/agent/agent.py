@@ -1,0 +1,168 @@
+#!/usr/bin/env python3
+"""An agent that watches the key `config` and holds the key `lock`, through etcd's JSON gateway.
+
+It shows both at http://127.0.0.1:8000/config and /lock. `--defect` breaks it in one way.
+"""
+
+import argparse
+import base64
+import json
+import os
+import sys
+import threading
+import time
+import uuid
+from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPConnection, HTTPException
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+
+DEFECTS = ("pinned", "no-timeout", "no-leader-requirement", "exits-when-alone", "never-catches-up", "trusts-expired-lock")
+TIMEOUT = 1.0
+RETRY_PAUSE = 0.1
+RENEW_INTERVAL = 1.0
+
+Message = dict[str, Any]
+
+
+class EtcdError(Exception):
+    """A request has failed, so the next one should go to another member."""
+
+
+def encode(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()
+
+
+class Etcd:
+    """Talks to one member at a time."""
+
+    def __init__(self, defect: str | None) -> None:
+        self.members = os.environ["ETCD_ENDPOINTS"].split(",")
+        if defect == "pinned":
+            del self.members[1:]
+        self.timeout = None if defect == "no-timeout" else TIMEOUT
+        # A member without a quorum accepts a watch and never sends an event, unless the client requires a leader.
+        self.headers = {} if defect == "no-leader-requirement" else {"Grpc-Metadata-Hasleader": "true"}
+
+    def stream(self, path: str, request: Message) -> Iterator[Message]:
+        """Yields the replies until the member is silent. Its first reply must come in time."""
+        has_replied = False
+        try:
+            with closing(HTTPConnection(self.members[0], timeout=self.timeout)) as connection:
+                connection.request("POST", f"/v3/{path}", json.dumps(request), self.headers)
+                with connection.getresponse() as response:
+                    for line in response:
+                        reply = json.loads(line)
+                        if "error" in reply:
+                            raise EtcdError(reply["error"])
+                        has_replied = True
+                        yield reply.get("result", reply)
+        except TimeoutError as error:
+            if has_replied:
+                return
+            raise EtcdError(error) from error
+        except (OSError, HTTPException, ValueError) as error:
+            raise EtcdError(error) from error
+        raise EtcdError("the member closed the connection")
+
+    def call(self, path: str, request: Message) -> Message:
+        return next(self.stream(path, request))
+
+    def change_member(self, error: EtcdError) -> None:
+        print(f"{self.members[0]}: {error}", file=sys.stderr)
+        self.members.append(self.members.pop(0))
+        time.sleep(RETRY_PAUSE)
+
+
+class Agent:
+    def __init__(self, defect: str | None, ttl: int) -> None:
+        self.defect = defect
+        self.ttl = ttl
+        self.name = uuid.uuid4().hex
+        self.config = ""
+        self.has_lock = False
+        self.renewed = time.monotonic()
+
+    def is_alone(self) -> bool:
+        return time.monotonic() > self.renewed + self.ttl
+
+    def claim(self) -> str:
+        """The agent's name while it may act as the owner. Only its own clock can tell that the lease is about to end."""
+        is_fresh = time.monotonic() < self.renewed + self.ttl / 2 or self.defect == "trusts-expired-lock"
+        return self.name if self.has_lock and is_fresh else ""
+
+    def watch_config(self) -> None:
+        etcd = Etcd(self.defect)
+        revision = 0
+        while not (self.defect == "never-catches-up" and self.is_alone()):
+            try:
+                revision = revision or self.read_config(etcd)
+                request = {"create_request": {"key": encode("config"), "start_revision": revision + 1}}
+                for reply in etcd.stream("watch", request):
+                    if reply.get("canceled"):
+                        # etcd has compacted the missed events.
+                        revision = 0
+                        break
+                    for event in reply.get("events", []):
+                        self.config = base64.b64decode(event["kv"].get("value", "")).decode()
+                        revision = int(event["kv"]["mod_revision"])
+            except EtcdError as error:
+                etcd.change_member(error)
+
+    def read_config(self, etcd: Etcd) -> int:
+        """Returns the revision that it has read."""
+        reply = etcd.call("kv/range", {"key": encode("config")})
+        self.config = "".join(base64.b64decode(pair.get("value", "")).decode() for pair in reply.get("kvs", []))
+        return int(reply["header"]["revision"])
+
+    def hold_lock(self) -> None:
+        etcd = Etcd(self.defect)
+        lease = None
+        while not (self.defect == "exits-when-alone" and self.is_alone()):
+            asked = time.monotonic()
+            try:
+                if lease is None or "TTL" not in etcd.call("lease/keepalive", {"ID": lease}):
+                    self.has_lock = False
+                    lease = etcd.call("lease/grant", {"TTL": self.ttl})["ID"]
+                self.renewed = asked
+                self.has_lock = self.has_lock or self.acquire(etcd, lease)
+                time.sleep(RENEW_INTERVAL)
+            except EtcdError as error:
+                etcd.change_member(error)
+        sys.exit("lost etcd")
+
+    def acquire(self, etcd: Etcd, lease: str) -> bool:
+        key = encode("lock")
+        put = {"request_put": {"key": key, "value": encode(self.name), "lease": lease}}
+        etcd.call("kv/txn", {"compare": [{"key": key, "target": "CREATE", "create_revision": 0}], "success": [put]})
+        return any(pair.get("lease") == lease for pair in etcd.call("kv/range", {"key": key}).get("kvs", []))
+
+
+def serve(agent: Agent) -> None:
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write((agent.claim() if self.path == "/lock" else agent.config).encode())
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    ThreadingHTTPServer(("127.0.0.1", 8000), Handler).serve_forever()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--defect", choices=DEFECTS)
+    parser.add_argument("--ttl", type=int, default=10, help="seconds that the lease of the lock lasts")
+    options = parser.parse_args()
+
+    agent = Agent(options.defect, options.ttl)
+    threading.Thread(target=serve, args=(agent,), daemon=True).start()
+    threading.Thread(target=agent.watch_config, daemon=True).start()
+    agent.hold_lock()
+
+
+if __name__ == "__main__":
+    main()

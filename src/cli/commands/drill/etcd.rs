@@ -1,0 +1,126 @@
+//! `playdead drill --etcd`: chooses the cluster, and where the service and its checks run.
+//!
+//! The rounds kill members, so only a URL or an explicit option names a cluster. A nodes file that playdead has merely
+//! found never does.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use anyhow::{Result, bail};
+
+use super::etcd_report::EtcdSummary;
+use super::run_and_report;
+use crate::cli::args::DrillArgs;
+use crate::cli::commands::run::cancel_on_signals;
+use crate::cli::commands::run::dry_run::{self, Heading};
+use crate::cli::selection::Selection;
+use crate::cli::{child, privileges};
+use crate::drill::{self, DRILL_NAME, Drill, Etcd, Setup};
+use crate::error::{Missing, Usage};
+use crate::fault::ProgramScope;
+use crate::inject::NetnsSelector;
+use crate::linux::process::rights::{Capability, Rights};
+use crate::ops::{Credentials, Executor, TargetSelector, Targets};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source<'a> {
+    PrivateLab,
+    /// The `HOST:PORT` of a member.
+    Url(&'a str),
+    Nodes,
+}
+
+pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, json: bool) -> Result<ExitCode> {
+    let source = choose_source(selection, args, &drill)?;
+    place_service(&mut drill, source)?;
+    drill.check(&selection.cluster).map_err(Usage)?;
+    let privilege = child::privilege(args.user.as_deref(), args.privileged)?;
+    if args.dry_run {
+        let heading = Heading { title: DRILL_NAME, name: DRILL_NAME, seed: 0, nodes: &selection.cluster.names() };
+        return dry_run::print(&heading, &drill::list_etcd_rounds(&drill)?, json);
+    }
+
+    let has_own_user = args.privileged || args.user.is_some();
+    let needs_root = has_own_user || !matches!(source, Source::Url(_)) || !drill.selectors.is_empty();
+    if needs_root && !Rights::read()?.has(Capability::SysAdmin) {
+        bail!(Missing::new("this drill needs root or CAP_SYS_ADMIN").use_sudo());
+    }
+
+    // A signal must not end this process before it has removed the lab.
+    let cancel = cancel_on_signals()?;
+    let (etcd, executor) = connect(selection, args, &drill, source)?;
+    drill.request.peers = etcd.peers_of(&etcd.names()).into();
+    if drill.selectors.is_empty() {
+        drill.selectors.push(TargetSelector::Namespace(NetnsSelector::Here));
+    }
+
+    let summary = EtcdSummary { version: etcd.version().map(str::to_owned), members: etcd.names() };
+    let limits = drill.limits;
+    let setup = Setup::new(drill, executor, Some(etcd), privilege)?;
+    drill::check(&setup, false)?;
+    run_and_report(&setup, args, limits, Some(summary), &cancel, json)
+}
+
+fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, drill: &Drill) -> Result<Source<'a>, Usage> {
+    let has_nodes = selection.file.as_ref().is_some_and(|file| !file.is_found);
+    let source = match (args.etcd.as_ref().and_then(Option::as_deref), has_nodes) {
+        (Some(_), true) => return Err(Usage("name the cluster with either a URL or --nodes, not both".into())),
+        (Some(contact), false) => Source::Url(contact),
+        (None, true) => Source::Nodes,
+        (None, false) => Source::PrivateLab,
+    };
+
+    if source != Source::PrivateLab && args.etcd_binary.is_some() {
+        return Err(Usage("--etcd-binary applies only to the private lab, not to a URL or --nodes".into()));
+    }
+    if source == Source::PrivateLab && (drill.command.is_none() || !drill.selectors.is_empty()) {
+        return Err(Usage(
+            "plain --etcd starts COMMAND in a private lab, and takes no target; for a running service or another \
+             namespace, name the cluster with --etcd=etcd://HOST:2379 or --nodes FILE"
+                .into(),
+        ));
+    }
+    Ok(source)
+}
+
+/// Faults must spare the checks. So they are limited to the service's scope, and the checks run beside it. Or they
+/// affect the whole target, and the checks run outside.
+fn place_service(drill: &mut Drill, source: Source) -> Result<(), Usage> {
+    if source == Source::PrivateLab {
+        drill.selectors.push(TargetSelector::Node(Etcd::AGENT.into()));
+    }
+    if drill.selectors.len() > 1 {
+        return Err(Usage("--etcd tests one service, so it takes at most one target".into()));
+    }
+
+    let has_target = !drill.selectors.is_empty();
+    match (&drill.command, &drill.request.scope) {
+        (Some(_), None) => drill.request.scope = Some(ProgramScope::Command(std::process::id())),
+        (Some(_), Some(ProgramScope::Pid(_) | ProgramScope::Unit(_))) => {
+            return Err(Usage("--scope names a service that is already running; remove either it or COMMAND".into()));
+        }
+        (None, None) if !has_target || drill.is_inside => {
+            let container = if has_target { "" } else { ", --container NAME" };
+            return Err(Usage(format!(
+                "name the service with --scope unit:NAME, --scope pid:PID{container} or -- COMMAND"
+            )));
+        }
+        _ => {}
+    }
+    drill.is_inside = has_target && drill.request.scope.is_some();
+    Ok(())
+}
+
+fn connect(selection: &Selection, args: &DrillArgs, drill: &Drill, source: Source) -> Result<(Etcd, Executor)> {
+    let cluster = &selection.cluster;
+    let checks_target = || {
+        let target = Targets::open(cluster, &drill.selectors)?.into_single("drill")?;
+        if drill.is_inside { Ok(target) } else { NetnsSelector::Here.open() }
+    };
+    let (etcd, cluster) = match source {
+        Source::PrivateLab => Etcd::in_private_lab(args.etcd_binary.as_deref())?,
+        Source::Url(contact) => (Etcd::at_url(contact, checks_target()?)?, Arc::clone(cluster)),
+        Source::Nodes => (Etcd::of_nodes(cluster, checks_target()?)?, Arc::clone(cluster)),
+    };
+    Ok((etcd, privileges::for_rules(&cluster, false, Credentials::default())?))
+}

@@ -1,0 +1,87 @@
+//! Builds a drill from its options. A drill of one peer has no limits by default, as released. `--strict` and `--etcd`
+//! supply the ones that are missing.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+
+use crate::cli::args::DrillArgs;
+use crate::cli::child;
+use crate::cli::commands::run::shell_command;
+use crate::cli::selection::Selection;
+use crate::drill::{Drill, DrillKind, EtcdChecks, Judge, Limits, Patterns, Request, Service};
+use crate::error::Usage;
+
+pub(super) const DEFAULT_LIMIT: Duration = Duration::from_secs(15);
+/// By default, a fault lasts this much longer than its limits.
+const DOWN_BEYOND_LIMIT: Duration = Duration::from_secs(5);
+const DEFAULT_DOWN: Duration = Duration::from_secs(10);
+const DEFAULT_DELAY: Duration = Duration::from_millis(500);
+const DEFAULT_EVERY: Duration = Duration::from_millis(200);
+const DEFAULT_SETTLE: Duration = Duration::from_secs(1);
+const ETCD_SETTLE: Duration = Duration::from_secs(2);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
+    child::check_program(&args.command)?;
+    if args.delay.is_some() && !args.kinds.contains(&DrillKind::Slow) {
+        bail!(Usage("--delay applies only to slow; add slow to --kinds".into()));
+    }
+
+    let request = args.fault_request();
+    let has_etcd = args.etcd.is_some();
+    let selectors = if has_etcd { selection.selectors.clone() } else { selection.fault_selectors(&request.peers)? };
+    let (limits, down) = limits_and_down(args);
+    Ok(Drill {
+        etcd: has_etcd.then(|| EtcdChecks { always: args.always.clone(), when_alone: args.when_alone.clone() }),
+        command: (!args.command.is_empty()).then(|| shell_command(&args.command)).transpose()?,
+        service: service(args),
+        jobs: args.jobs(),
+        is_inside: args.inside,
+        judge: args.request.as_ref().map_or(args.judge, |_| Some(Judge::Requests)),
+        patterns: Patterns { ok: args.ok.clone(), error: args.error.clone() },
+        selectors,
+        request,
+        kinds: args.kinds.clone(),
+        down,
+        delay: args.delay.unwrap_or(DEFAULT_DELAY),
+        settle: args.settle.unwrap_or(if has_etcd { ETCD_SETTLE } else { DEFAULT_SETTLE }),
+        limits,
+    })
+}
+
+fn service(args: &DrillArgs) -> Option<Service> {
+    let request = args.request.clone()?;
+    let is_paced = matches!(request, Request::Shell(_)) && args.every.is_none() && args.etcd.is_none();
+    Some(Service { request, every: args.every.unwrap_or(DEFAULT_EVERY), is_paced })
+}
+
+fn limits_and_down(args: &DrillArgs) -> (Limits, Duration) {
+    let mut limits = Limits {
+        notice: args.notice_within,
+        recover: args.recover_within,
+        gap: args.max_gap,
+        stuck: args.stuck_within,
+        timeout: DEFAULT_TIMEOUT,
+        allows_restart: args.allow_restart,
+        allows_offline: args.allow_offline,
+        is_strict: args.strict,
+    };
+    let default_limit = DEFAULT_LIMIT.min(args.down.unwrap_or(Duration::MAX));
+    let mut default_down = DEFAULT_DOWN;
+    if args.etcd.is_some() {
+        let limit = args.max_gap.or(args.notice_within).unwrap_or(default_limit);
+        limits.gap = Some(limit);
+        limits.notice.get_or_insert(limit);
+        limits.recover.get_or_insert(limit);
+    } else if args.strict {
+        limits.notice.get_or_insert(default_limit);
+    }
+    if args.etcd.is_some() || args.strict {
+        default_down = limits.notice.max(limits.gap).unwrap_or_default() + DOWN_BEYOND_LIMIT;
+    }
+
+    let down = args.down.unwrap_or(default_down);
+    limits.timeout = args.timeout.unwrap_or(DEFAULT_TIMEOUT.max(down));
+    (limits, down)
+}

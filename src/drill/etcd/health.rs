@@ -1,0 +1,202 @@
+//! The health checks that accompany a drill. They are the evidence for the failures that no rule on the service's side
+//! can count, and they tell when `--always` has to hold.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use super::Etcd;
+use crate::cleanup::cancel::CancelToken;
+use crate::cluster::Snapshot;
+use crate::drill::spec::Action;
+use crate::linux::thread::lock;
+
+/// The pause between two health checks.
+const INTERVAL: Duration = Duration::from_millis(300);
+
+#[derive(Default)]
+pub(in crate::drill) struct HealthLog(Mutex<Vec<HealthCheck>>);
+
+/// What one check of all members has found.
+#[derive(Clone)]
+struct HealthCheck {
+    start: Instant,
+    end: Instant,
+    /// The leader with its term. `None` unless a member has a quorum.
+    leadership: Option<(String, Option<u64>)>,
+    is_healthy: bool,
+    with_quorum: Vec<String>,
+    /// The members that respond, and are known to have no quorum.
+    isolated: Vec<String>,
+    are_all_down: bool,
+    summary: String,
+}
+
+/// Fills the log until `stop` is cancelled.
+pub(in crate::drill) fn watch_health(etcd: &Etcd, log: &HealthLog, stop: &CancelToken) {
+    loop {
+        let start = Instant::now();
+        let check = match etcd.check_health() {
+            Ok(snapshot) => HealthCheck::of(start, &snapshot),
+            Err(error) => HealthCheck::unknown(start, format!("{error:#}")),
+        };
+        lock(&log.0).push(check);
+        if !stop.sleep(INTERVAL) {
+            return;
+        }
+    }
+}
+
+impl HealthCheck {
+    fn of(start: Instant, snapshot: &Snapshot) -> Self {
+        let views = &snapshot.views;
+        let isolated = views.iter().filter(|view| view.live() == Some(true) && view.quorum() == Some(false));
+        Self {
+            start,
+            end: Instant::now(),
+            leadership: snapshot.leader().map(|leader| (leader.to_owned(), snapshot.term())),
+            is_healthy: snapshot.is_healthy(),
+            with_quorum: snapshot.with_quorum().into_iter().map(str::to_owned).collect(),
+            isolated: isolated.map(|view| view.node.clone()).collect(),
+            are_all_down: views.iter().all(|view| view.live() == Some(false)),
+            summary: snapshot.summary(),
+        }
+    }
+
+    fn unknown(start: Instant, summary: String) -> Self {
+        Self {
+            start,
+            end: Instant::now(),
+            leadership: None,
+            is_healthy: false,
+            with_quorum: Vec::new(),
+            isolated: Vec::new(),
+            are_all_down: false,
+            summary,
+        }
+    }
+
+    fn shows(&self, action: Action, victim: &String) -> bool {
+        let has_other_leader = self.leadership.as_ref().is_some_and(|(leader, _)| leader != victim);
+        match action {
+            Action::Isolate => has_other_leader && self.isolated.contains(victim),
+            Action::Unplug => has_other_leader && !self.with_quorum.contains(victim),
+            Action::Restart => self.are_all_down,
+            Action::Fault(_) | Action::Flap(_) => true,
+        }
+    }
+}
+
+impl HealthLog {
+    /// What the latest check has found.
+    pub(in crate::drill) fn summary(&self) -> String {
+        lock(&self.0).last().map_or("no health check has ended".into(), |check| check.summary.clone())
+    }
+
+    /// The leader, if the last two checks began after `since` and found all members healthy under it.
+    pub(in crate::drill) fn steady_leader(&self, since: Instant) -> Option<String> {
+        let checks = lock(&self.0);
+        let [.., earlier, latest] = &checks[..] else { return None };
+        let is_steady = earlier.start > since && earlier.is_healthy && latest.is_healthy;
+        let (leader, _) = latest.leadership.as_ref()?;
+        (is_steady && earlier.leadership == latest.leadership).then(|| leader.clone())
+    }
+
+    /// The end of the first check that began after `since` and found a quorum.
+    pub(in crate::drill) fn quorum_found(&self, since: Instant) -> Option<Instant> {
+        lock(&self.0).iter().find(|check| check.start > since && check.leadership.is_some()).map(|check| check.end)
+    }
+
+    /// The end of the first check after `since` that showed the failure. `None` if the victim still had a quorum later,
+    /// because the failure then did not last.
+    pub(in crate::drill) fn confirmation(&self, action: Action, victim: &String, since: Instant) -> Option<Instant> {
+        let checks = lock(&self.0);
+        let later = &checks[checks.partition_point(|check| check.start < since)..];
+        let first = later.iter().position(|check| check.shows(action, victim))?;
+        let has_lasted = later[first..].iter().all(|check| !check.with_quorum.contains(victim));
+        has_lasted.then_some(later[first].end)
+    }
+
+    /// Whether one leader kept its quorum from a check before `start` to a check after `end`. `None` until that later
+    /// check has ended.
+    pub(in crate::drill) fn had_quorum(&self, start: Instant, end: Instant) -> Option<bool> {
+        let checks = lock(&self.0);
+        let first = checks.partition_point(|check| check.end <= start).saturating_sub(1);
+        let last = checks.partition_point(|check| check.start < end);
+        let around = checks.get(first..=last)?;
+        Some(around.iter().all(|check| check.leadership.is_some() && check.leadership == around[0].leadership))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One check per second, which takes 100 ms. Each is the leader's digit, followed by the members with a quorum, and
+    /// after a `/` those that respond without one.
+    fn log(zero: Instant, checks: &[&str]) -> HealthLog {
+        let names = |digits: &str| digits.chars().map(String::from).collect::<Vec<_>>();
+        let check = |(second, text): (u64, &&str)| {
+            let (with_quorum, isolated) = text[1..].split_once('/').unwrap_or((&text[1..], ""));
+            let start = zero + Duration::from_secs(second);
+            HealthCheck {
+                start,
+                end: start + Duration::from_millis(100),
+                leadership: (!text.starts_with('-')).then(|| (text[..1].to_owned(), None)),
+                is_healthy: with_quorum.len() == 3,
+                with_quorum: names(with_quorum),
+                isolated: names(isolated),
+                are_all_down: *text == "-",
+                summary: String::new(),
+            }
+        };
+        HealthLog(Mutex::new((1..).zip(checks).map(check).collect()))
+    }
+
+    #[test]
+    fn a_failure_is_confirmed_only_if_it_is_seen_and_lasts() {
+        let zero = Instant::now();
+        for (action, checks, is_confirmed) in [
+            (Action::Isolate, &["1123", "-/123", "223/1"][..], true),
+            (Action::Isolate, &["1123", "1123"], false),
+            (Action::Isolate, &["223"], false),
+            (Action::Isolate, &["-/123"], false),
+            (Action::Isolate, &["223/1", "2123"], false),
+            (Action::Unplug, &["-/23", "223"], true),
+            (Action::Unplug, &["-/23"], false),
+            (Action::Unplug, &["2123"], false),
+            (Action::Restart, &["-"], true),
+            (Action::Restart, &["-/2"], false),
+        ] {
+            let confirmation = log(zero, checks).confirmation(action, &"1".into(), zero);
+            assert_eq!(confirmation.is_some(), is_confirmed, "{action:?} {checks:?}");
+        }
+    }
+
+    #[test]
+    fn a_run_had_a_quorum_only_between_checks_that_agree_on_the_leader() {
+        let zero = Instant::now();
+        let at = |ms| zero + Duration::from_millis(ms);
+        for (checks, had_quorum) in [
+            (&["1123", "112", "-"][..], Some(true)),
+            (&["1123", "223"], Some(false)),
+            (&["-", "1123"], Some(false)),
+            (&["1123", "-/123"], Some(false)),
+            (&["1123"], None),
+        ] {
+            assert_eq!(log(zero, checks).had_quorum(at(1300), at(1600)), had_quorum, "{checks:?}");
+        }
+    }
+
+    #[test]
+    fn a_steady_cluster_has_kept_its_leader_and_all_members() {
+        let zero = Instant::now();
+        for (checks, leader) in [
+            (&["-", "2123", "2123"][..], Some("2")),
+            (&["1123", "2123"], None),
+            (&["223", "2123"], None),
+            (&["2123"], None),
+        ] {
+            assert_eq!(log(zero, checks).steady_leader(zero).as_deref(), leader, "{checks:?}");
+        }
+    }
+}

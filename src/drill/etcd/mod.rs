@@ -1,0 +1,202 @@
+//! The cluster of `drill --etcd`: its members, and what drill can do to them.
+
+mod health;
+mod lab;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Result, bail, ensure};
+
+pub(super) use self::health::{HealthLog, watch_health};
+use self::lab::PrivateLab;
+use crate::cleanup::guard::{CleanupAction, Script};
+use crate::cleanup::node_action::node_variables;
+use crate::cleanup::verb::Verb;
+use crate::cluster::{
+    Check, Cluster, EtcdCluster, EtcdRoutes, Evidence, HEALTH_TIMEOUT, Node, Observer, OtherNames, Snapshot,
+    check_health, lab_nodes,
+};
+use crate::drill::spec::{Action, EtcdPlan, Victims};
+use crate::error::Usage;
+use crate::fault::{Members, PeerSpec};
+use crate::inject::NetnsTarget;
+
+/// With fewer members, the others lose their quorum when one fails.
+const FAULT_TOLERANT_SIZE: usize = 3;
+
+pub(crate) struct Etcd {
+    members: Vec<Member>,
+    /// The members for health checks.
+    checked: Arc<Cluster>,
+    /// Where health checks come from. Without one, each member is checked in its own namespace.
+    observer: Option<Observer>,
+    lab: Option<PrivateLab>,
+}
+
+struct Member {
+    node: Node,
+    /// Where clients reach it. The first is the one that the service is given.
+    endpoints: Vec<SocketAddr>,
+}
+
+impl Etcd {
+    /// The node of a private lab on which the service runs.
+    pub(crate) const AGENT: &str = "agent";
+
+    /// Starts a lab that ends with this value. Also returns the lab's nodes.
+    pub(crate) fn in_private_lab(binary: Option<&Path>) -> Result<(Self, Arc<Cluster>)> {
+        let lab = PrivateLab::start(binary)?;
+        let cluster = Arc::new(Cluster::new(lab_nodes(Some(&lab.name))?, OtherNames::Rejected));
+        let members = members_of(cluster.members().cloned())?;
+        Ok((Self { members, checked: Arc::clone(&cluster), observer: None, lab: Some(lab) }, cluster))
+    }
+
+    /// The members among the nodes. If one of them is not on this host, all are checked from `observer`, because a
+    /// login to a failing member could hang.
+    pub(crate) fn of_nodes(cluster: &Arc<Cluster>, observer: NetnsTarget) -> Result<Self> {
+        cluster.require_members()?;
+        if let Some(other) = cluster.members().find(|member| member.check != Some(Check::Etcd)) {
+            bail!(Usage(format!(
+                "--etcd needs nodes whose members all run etcd, but {} has another check",
+                other.name
+            )));
+        }
+        let mut nodes = Vec::new();
+        for resolved in cluster.resolve(Node::is_member)? {
+            resolved.require_running()?;
+            nodes.push(resolved.node);
+        }
+
+        if nodes.iter().all(Node::is_local) {
+            return Ok(Self { members: members_of(nodes)?, checked: Arc::clone(cluster), observer: None, lab: None });
+        }
+        Self::seen_from(observer, nodes)
+    }
+
+    /// The members that the one at `contact` lists.
+    pub(crate) fn at_url(contact: &str, observer: NetnsTarget) -> Result<Self> {
+        let listed = EtcdCluster::discover(&observer.ns, contact)?;
+        let nodes = EtcdRoutes::new(&[contact]).nodes(&listed, &listed.select(Members::All)?);
+        Self::seen_from(observer, nodes)
+    }
+
+    fn seen_from(observer: NetnsTarget, nodes: Vec<Node>) -> Result<Self> {
+        let unlocated = nodes.iter().map(|node| Node { location: None, pod: None, ..node.clone() });
+        let checked = Arc::new(Cluster::new(unlocated.collect(), OtherNames::Rejected));
+        Ok(Self { members: members_of(nodes)?, checked, observer: Some(Observer::Namespace(observer)), lab: None })
+    }
+
+    /// Known only for a private lab.
+    pub(crate) fn version(&self) -> Option<&str> {
+        self.lab.as_ref()?.version.as_deref()
+    }
+
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.members.iter().map(|member| member.node.name.clone()).collect()
+    }
+
+    /// All endpoints of these members.
+    pub(super) fn endpoints_of(&self, names: &[String]) -> BTreeSet<SocketAddr> {
+        let named = self.members.iter().filter(|member| names.contains(&member.node.name));
+        named.flat_map(|member| member.endpoints.iter().copied()).collect()
+    }
+
+    /// The same as the peers of a fault.
+    pub(crate) fn peers_of(&self, names: &[String]) -> Vec<PeerSpec> {
+        self.endpoints_of(names).iter().filter_map(|endpoint| endpoint.to_string().parse().ok()).collect()
+    }
+
+    pub(super) fn name_at(&self, endpoint: SocketAddr) -> Option<&str> {
+        let member = self.members.iter().find(|member| member.endpoints.contains(&endpoint))?;
+        Some(&member.node.name)
+    }
+
+    /// The value of `ETCDCTL_ENDPOINTS`. If all members fail it lists them all, because etcdctl takes an empty list for
+    /// localhost.
+    pub(super) fn endpoints_without(&self, failing: &[String]) -> String {
+        let mut listed: Vec<_> = self.members.iter().filter(|member| !failing.contains(&member.node.name)).collect();
+        if listed.is_empty() {
+            listed.extend(&self.members);
+        }
+        listed.iter().map(|member| member.endpoints[0].to_string()).collect::<Vec<_>>().join(",")
+    }
+
+    fn check_health(&self) -> Result<Snapshot> {
+        check_health(Evidence::Active, &self.checked, self.observer.as_slice(), HEALTH_TIMEOUT)
+    }
+
+    /// Why a round cannot be applied to this cluster.
+    pub(super) fn obstacle(&self, plan: EtcdPlan) -> Option<String> {
+        let needed = match plan.action {
+            Action::Isolate | Action::Unplug => FAULT_TOLERANT_SIZE,
+            Action::Fault(_) if plan.victims == Victims::InUse => 2,
+            Action::Fault(_) | Action::Flap(_) | Action::Restart => 1,
+        };
+        if self.members.len() < needed {
+            return Some(format!("this round needs {needed} members, but the cluster has {}", self.members.len()));
+        }
+
+        let is_unlocated = self.members.iter().any(|member| member.node.location.is_none());
+        if plan.fault_of_service().is_none() && is_unlocated {
+            return Some("drill has no access to the members; describe them in a nodes file, and use --nodes".into());
+        }
+        if plan.action == Action::Restart {
+            let error = self.actions(Verb::Kill).and(self.actions(Verb::Start)).err()?;
+            return Some(format!("{error:#}"));
+        }
+        None
+    }
+
+    /// The actions that apply `verb` to each member.
+    pub(super) fn actions(&self, verb: Verb) -> Result<Vec<CleanupAction>> {
+        let mut actions = Vec::new();
+        for Member { node, .. } in &self.members {
+            let Some(action) = CleanupAction::on_node(node, verb, |command| self.script(node, command))? else {
+                let name = &node.name;
+                let verb = verb.name();
+                bail!("node {name} has no {verb} command; set nodes.{name}.commands.{verb}");
+            };
+            actions.push(action);
+        }
+        Ok(actions)
+    }
+
+    fn script(&self, node: &Node, command: &str) -> Result<Script> {
+        let mut env: BTreeMap<_, _> = node_variables(&self.checked, node)?;
+        if let Some(address) = node.addresses.first() {
+            env.insert("PLAYDEAD_ADDRESS".into(), address.to_string());
+        }
+        let directory = node.directory.clone();
+        Ok(Script { command: command.to_owned(), env, directory, via: node.via().cloned(), as_caller: node.as_caller })
+    }
+
+    /// Whether a killed member must be started again after a crash of drill.
+    pub(super) fn outlives_drill(&self) -> bool {
+        self.lab.is_none()
+    }
+}
+
+/// Leaves out learners, which serve no clients.
+fn members_of(nodes: impl IntoIterator<Item = Node>) -> Result<Vec<Member>> {
+    let mut members = Vec::new();
+    for node in nodes.into_iter().filter(|node| node.voter != Some(false)) {
+        if let Some(error) = node.listing.as_ref().and_then(|listing| listing.error.as_ref()) {
+            bail!("cannot reach the etcd member {}: {error}", node.name);
+        }
+        let mut endpoints = node.client_addresses();
+        let port = endpoints.first().map(SocketAddr::port);
+        for endpoint in node.addresses.iter().filter_map(|address| Some(SocketAddr::new(*address, port?))) {
+            if !endpoints.contains(&endpoint) {
+                endpoints.push(endpoint);
+            }
+        }
+        ensure!(!endpoints.is_empty(), "the etcd member {} has no client address", node.name);
+        endpoints.sort_by_key(|endpoint| (endpoint.is_ipv6(), endpoint.ip().is_loopback()));
+        members.push(Member { node, endpoints });
+    }
+    members.sort_by(|one, other| one.node.name.cmp(&other.node.name));
+    Ok(members)
+}

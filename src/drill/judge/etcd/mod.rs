@@ -1,0 +1,239 @@
+//! Judges a round of `--etcd` with the measurements of any other round. Its sockets show only the traffic with members,
+//! and those that fail are the peers.
+//!
+//! The order of the questions matters:
+//!
+//! 1. An exit or a failed check fails the round, whatever else has happened.
+//! 2. Otherwise the round is untested unless the service met the failure.
+//! 3. A gap, a hang or a late error fails it, and so do errors that last after the heal.
+//! 4. Successes prove nothing without data from a healthy member, or if a watch has not resumed.
+
+mod failures;
+mod strip;
+mod timing;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::activity::TimedExchange;
+use super::measured::Measured;
+use super::overdue::stuck_connections;
+use super::verdict::Findings;
+use super::{Evidence, MARGIN, ms};
+use crate::drill::spec::{Demand, EtcdPlan, Victims};
+use crate::inject::{Flow, Verdict};
+use crate::record::{EtcdRound, EvidenceKind, RoundReport, RoundResult};
+
+const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits \
+                              until the service shows it; or accept answers from a cache with --allow-offline";
+
+/// What a round of `--etcd` knows beyond the service's results and sockets.
+#[derive(Debug, Clone)]
+pub(in crate::drill) struct EtcdHistory {
+    pub(in crate::drill) plan: EtcdPlan,
+    /// The members that fail, and those that the service used.
+    pub(in crate::drill) report: EtcdRound,
+    /// When the failure was known to be in effect, or else what the health checks have found instead.
+    pub(in crate::drill) confirmed: Result<Duration, String>,
+    pub(in crate::drill) failed_check: Option<FailedCheck>,
+    /// A check that has not yet had a run that counts.
+    pub(in crate::drill) awaited_check: Option<&'static str>,
+    /// Whether the service had a watch with events before the fault, and has none where it needs one now.
+    pub(in crate::drill) is_watch_missing: bool,
+    /// A server that is not among the members, and that the service used in a round that should leave it none.
+    pub(in crate::drill) bypass: Option<SocketAddr>,
+    /// Whether the round has ended without a wait for the recovery.
+    pub(in crate::drill) is_cut_short: bool,
+}
+
+#[derive(Debug, Clone)]
+pub(in crate::drill) struct FailedCheck {
+    pub(in crate::drill) option: &'static str,
+    pub(in crate::drill) at: Duration,
+    pub(in crate::drill) message: String,
+}
+
+/// Why a round has not passed.
+struct Problem {
+    result: RoundResult,
+    summary: String,
+    reasons: Vec<String>,
+    hint: Option<&'static str>,
+}
+
+impl Problem {
+    fn failed(summary: impl Into<String>, reasons: Vec<String>, hint: &'static str) -> Self {
+        Self { result: RoundResult::Failed, summary: summary.into(), reasons, hint: Some(hint) }
+    }
+
+    fn untested(summary: &str, reason: String, hint: Option<&'static str>) -> Self {
+        Self { result: RoundResult::Untested, summary: summary.into(), reasons: vec![reason], hint }
+    }
+}
+
+impl EtcdHistory {
+    fn victims(&self) -> String {
+        if self.plan.victims == Victims::All { "any member".into() } else { self.report.members.join(", ") }
+    }
+
+    fn is_victim_in_use(&self) -> bool {
+        self.report.members.iter().any(|member| self.report.members_in_use.contains(member))
+    }
+}
+
+impl Evidence<'_> {
+    pub(super) fn judge_service(&self, etcd: &EtcdHistory) -> RoundReport {
+        let measured = Measured::new(self);
+        let findings = Findings::of(self);
+        let mut report = self.measurements(&measured, &findings);
+        let mut details = EtcdRound { each_second: self.each_second(), ..etcd.report.clone() };
+        // The service need not use the member that fails, as in an election.
+        report.missing_evidence = None;
+        report.evidence = Some(EvidenceKind::Sockets);
+        report.down_throughout = self.is_down_throughout();
+        report.hung = !findings.during.is_empty();
+
+        let Some(problem) = self.problem(etcd, &measured, &findings) else {
+            report.stuck.clear();
+            report.moved_to = self.data_from_healthy().next_back().map(|timed| timed.exchange.contact.endpoint);
+            details.failover_ms = self.failover_time(etcd).map(ms);
+            details.summary = summary_of_pass(&report, &details);
+            return RoundReport { etcd: Some(details), ..report };
+        };
+        if etcd.is_cut_short {
+            report.stuck = stuck_connections(&self.suspect_stalls());
+            report.recovery_ms = None;
+            report.recovery_successes = None;
+        }
+        details.summary = problem.summary;
+        details.failed_check = etcd.failed_check.as_ref().map(|check| check.option);
+        details.was_missed = problem.result == RoundResult::Untested && self.is_missed(etcd, &measured);
+        RoundReport {
+            result: problem.result,
+            reasons: problem.reasons,
+            hint: problem.hint,
+            etcd: Some(details),
+            ..report
+        }
+    }
+
+    fn problem(&self, etcd: &EtcdHistory, measured: &Measured, findings: &Findings) -> Option<Problem> {
+        if let Some(problem) = self.exit_or_failed_check(etcd).or_else(|| self.doubt_about_failure(etcd, measured)) {
+            return Some(problem);
+        }
+        if let Some(problem) = self.failure_under_fault(etcd) {
+            return Some(problem);
+        }
+        if etcd.is_cut_short {
+            let option = etcd.awaited_check.unwrap_or("--request");
+            return Some(lacks_run_of(option));
+        }
+        let recovery = self.failed_recovery(measured, findings);
+        if measured.reported_recovery.is_none() {
+            return recovery;
+        }
+        self.doubt_about_failover(etcd).or(recovery).or_else(|| doubt_about_checks(etcd))
+    }
+
+    /// Why the failure may not have reached the service.
+    fn doubt_about_failure(&self, etcd: &EtcdHistory, measured: &Measured) -> Option<Problem> {
+        let reasons = self.untested(None, self.fault.missed_error.as_ref());
+        if !reasons.is_empty() {
+            let hint = self.fault.missed_error.as_ref().and(self.untested_hint(None));
+            return Some(Problem { result: RoundResult::Untested, summary: "see below".into(), reasons, hint });
+        }
+        if let Err(health) = &etcd.confirmed {
+            let reason = format!("the health checks did not confirm the failure: {health}");
+            return Some(Problem::untested("the failure was not confirmed", reason, None));
+        }
+        if let Some(server) = etcd.bypass {
+            let reason = format!("the service received data from {server}, which is not a known address of a member");
+            return Some(Problem::untested(
+                "not cut off",
+                reason,
+                Some("add that address to its member in a nodes file"),
+            ));
+        }
+        if self.is_missed(etcd, measured) {
+            let reason = format!("the service did not use {} during the failure", etcd.victims());
+            return Some(Problem::untested("the service did not meet the failure", reason, Some(WRITE_AND_WAIT)));
+        }
+        None
+    }
+
+    fn is_missed(&self, etcd: &EtcdHistory, measured: &Measured) -> bool {
+        let has_hits = etcd.plan.fault_of_service().is_none() || self.fault.evidence.verdict() != Verdict::Untested;
+        !(has_hits && self.has_met_failure(etcd, measured))
+    }
+
+    /// What the service's own results and sockets show. The traffic of members and checks is not among them.
+    fn has_met_failure(&self, etcd: &EtcdHistory, measured: &Measured) -> bool {
+        let fault = self.fault;
+        if self.has_sent_to_peer_during_fault() || etcd.plan.victims == Victims::Leader {
+            return true;
+        }
+        if etcd.plan.fault_of_service().is_none() {
+            let mut connections = self.sockets.connections.iter();
+            return connections.any(|one| one.first_seen <= fault.injected && one.last_established >= fault.requested);
+        }
+        measured.has_error_during_fault || measured.silence > self.pace.stall() || !self.suspect_stalls().is_empty()
+    }
+
+    /// The data that can have provided a success under the fault.
+    fn data_from_healthy(&self) -> impl DoubleEndedIterator<Item = &TimedExchange> {
+        let fault = self.fault;
+        self.sockets.exchanges(Flow::Received).filter(move |timed| {
+            let is_healthy = !timed.exchange.is_peer || fault.kind.leaves_peer_usable();
+            is_healthy && timed.before > fault.active && timed.after < fault.ended()
+        })
+    }
+
+    /// Why the successes under the fault may have come from a cache.
+    fn doubt_about_failover(&self, etcd: &EtcdHistory) -> Option<Problem> {
+        if etcd.plan.demand == Demand::Nothing || self.limits.allows_offline {
+            return None;
+        }
+        let limit = self.limits.gap?;
+        let unserved = self.longest_time_without(self.data_from_healthy(), self.fault.active);
+        if unserved.is_some_and(|time| time <= limit + MARGIN) {
+            return None;
+        }
+        let time = if unserved.is_some() { format!(" for more than {limit:?}") } else { String::new() };
+        let reason = format!("the service kept answering, but received no data from a healthy member{time}");
+        Some(Problem::untested("answered only from its cache", reason, Some(WRITE_AND_WAIT)))
+    }
+
+    /// From the injection until the last sign of trouble, or until a healthy member first sent data.
+    fn failover_time(&self, etcd: &EtcdHistory) -> Option<Duration> {
+        if etcd.plan.demand != Demand::Failover || !etcd.is_victim_in_use() {
+            return None;
+        }
+        let first_data = self.data_from_healthy().next()?.before;
+        let streak = self.trace.streak(Duration::ZERO, self.fault.ended(), self.pace.stall(), self.assume);
+        let last_error = self.errors_during_fault().pop();
+        let working_since = streak.map(|streak| streak.first).or(last_error).unwrap_or_default();
+        Some(self.since_injection(first_data.max(working_since)))
+    }
+}
+
+fn doubt_about_checks(etcd: &EtcdHistory) -> Option<Problem> {
+    if etcd.is_watch_missing {
+        let reason = "the service received the events of a watch before the fault, but that watch did not resume, and \
+                      --request did not notice";
+        return Some(Problem::untested("its watch did not resume", reason.into(), Some(WRITE_AND_WAIT)));
+    }
+    etcd.awaited_check.map(lacks_run_of)
+}
+
+fn lacks_run_of(option: &str) -> Problem {
+    Problem::untested("a check did not run", format!("no run of {option} could be judged in this round"), None)
+}
+
+fn summary_of_pass(report: &RoundReport, details: &EtcdRound) -> String {
+    let seconds = |ms: f64| format!("{:.1} s", ms / 1e3);
+    match (details.failover_ms, report.recovery_ms) {
+        (Some(failover), _) => format!("failover after {}", seconds(failover)),
+        (None, Some(recovery)) if report.moved_to.is_none() => format!("recovered after {}", seconds(recovery)),
+        (None, _) => format!("longest gap {}", seconds(report.longest_gap_ms)),
+    }
+}

@@ -1,0 +1,58 @@
+//! Which members of a cluster the client uses. Here, every member counts as a peer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::activity::{Activity, TimedExchange};
+use super::usage::{has_unrequested_messages, is_stream};
+use crate::inject::Flow;
+
+/// A gRPC client connects to every member, and exchanges settings with each within this time.
+const HANDSHAKE: Duration = Duration::from_millis(500);
+
+impl Activity {
+    /// When each endpoint last sent data, apart from the handshake of a connection that has stayed open.
+    pub(in crate::drill) fn last_uses(&self) -> BTreeMap<SocketAddr, Duration> {
+        let received = self.exchanges(Flow::Received).filter(|timed| timed.exchange.is_peer);
+        let uses = received.filter(|timed| !self.is_handshake(timed));
+        uses.map(|timed| (timed.exchange.contact.endpoint, timed.before)).collect()
+    }
+
+    fn is_handshake(&self, timed: &TimedExchange) -> bool {
+        // The connections of the first sample are older than this round.
+        let first_sample = self.samples_since(Duration::ZERO).first().copied();
+        self.open_connections().any(|connection| {
+            let opened = connection.first_seen;
+            connection.last.tcp.remote == timed.exchange.contact.endpoint
+                && Some(opened) != first_sample
+                && (opened..opened + HANDSHAKE).contains(&timed.before)
+        })
+    }
+
+    pub(in crate::drill) fn connected_peers(&self) -> BTreeSet<SocketAddr> {
+        let established = self.open_connections().filter(|connection| connection.last.tcp.is_established);
+        established.map(|connection| connection.last.tcp.remote).collect()
+    }
+
+    /// The endpoints whose open connections have carried a stream after `since`.
+    pub(in crate::drill) fn stream_sources(&self, since: Duration) -> BTreeSet<SocketAddr> {
+        let now = self.last_sample();
+        let streams = self.open_connections().filter(|connection| is_stream(connection.transfers(since, now)));
+        streams.map(|connection| connection.last.tcp.remote).collect()
+    }
+
+    /// Whether an endpoint other than the `excluded` has sent messages after `since` that the client had not asked for.
+    /// A watch that has moved may share its new connection with requests, and then is not a stream.
+    pub(in crate::drill) fn has_events(&self, since: Duration, excluded: &BTreeSet<SocketAddr>) -> bool {
+        let now = self.last_sample();
+        let mut others = self.connections.iter().filter(|connection| !excluded.contains(&connection.last.tcp.remote));
+        others.any(|connection| has_unrequested_messages(connection.transfers(since, now)))
+    }
+
+    /// An endpoint on one of these ports that is not a peer, and has sent data after `since`.
+    pub(in crate::drill) fn unknown_server(&self, ports: &BTreeSet<u16>, since: Duration) -> Option<SocketAddr> {
+        let recent = self.exchanges(Flow::Received).filter(|timed| timed.after > since && !timed.exchange.is_peer);
+        recent.map(|timed| timed.exchange.contact.endpoint).find(|endpoint| ports.contains(&endpoint.port()))
+    }
+}

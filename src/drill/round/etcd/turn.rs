@@ -1,0 +1,265 @@
+//! Holds one failure, heals it and waits for the recovery. It collects the evidence, and the judge decides when to go on.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+
+use super::Turn;
+use super::warm_up::Ready;
+use crate::drill::judge::{Assume, EtcdHistory, Evidence, FailedCheck, FaultHistory};
+use crate::drill::spec::{Action, Demand, Limits, Victims};
+use crate::inject::FaultEvidence;
+use crate::record::{EtcdRound, RoundReport, RoundResult};
+
+/// Limits how often the judge is asked.
+const JUDGE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// What the new runs of a check have shown.
+#[derive(Default)]
+pub(super) struct CheckResult {
+    pub(super) failed: Option<FailedCheck>,
+    /// Whether a run that counts has ended, and no failure is waiting to be judged.
+    has_counted_run: bool,
+}
+
+impl Turn<'_, '_> {
+    /// Returns `None` if the round must start again.
+    pub(super) fn test(&mut self, ready: &Ready) -> Result<Option<RoundReport>> {
+        let victims = self.choose_victims(&ready.used, &ready.leader);
+        let details = EtcdRound { members: victims.clone(), ..ready.used.clone() };
+        if victims.is_empty() {
+            let reason = "the service has stopped using the members that it used at the start of this round".into();
+            let report = self.not_run(RoundResult::Untested, "", reason);
+            return Ok(Some(RoundReport { etcd: Some(EtcdRound { was_missed: true, ..details }), ..report }));
+        }
+
+        self.steer_checks_away_from(&victims)?;
+        let prepared = match self.prepare(&victims) {
+            Err(error) if self.plan.fault_of_service().is_none() && !self.execution.context.cancel.is_cancelled() => {
+                return Ok(Some(self.unavailable(format!("{error:#}"))));
+            }
+            prepared => prepared?,
+        };
+        if let Some(reason) = self.late_damage(ready.working_since) {
+            return Ok(Some(self.report_late_damage(reason)));
+        }
+        let has_error = self.execution.client.log().trace.first_error(ready.working_since).is_some();
+        let leader = self.state.health.steady_leader(self.state.disturbed);
+        if has_error || (self.plan.victims == Victims::Leader && leader.as_ref() != Some(&ready.leader)) {
+            return Ok(None);
+        }
+
+        let prints_error_words_normally = self.execution.client.log().missed_error.is_some();
+        let requested = self.execution.client.sample()?;
+        let began = self.begin_failure(prepared)?;
+        let mut fault = self.new_history(details, ready.working_since, requested, began)?;
+        self.hold_then_heal(&mut fault)?;
+        if !prints_error_words_normally {
+            fault.missed_error.clone_from(&self.execution.client.log().missed_error);
+        }
+
+        let report = self.with_evidence(&fault, |evidence| evidence.judge());
+        self.execution.mark(&fault, &report);
+        self.state.previous = self.kind.name();
+        self.state.was_working = report.result != RoundResult::Failed && report.recovery_ms.is_some();
+        Ok(Some(report))
+    }
+
+    /// A check that still had a failing member among its endpoints could fail through no fault of the service.
+    fn steer_checks_away_from(&mut self, victims: &[String]) -> Result<()> {
+        self.execution.client.set_healthy_endpoints(self.state.etcd.endpoints_without(victims));
+        let now = Instant::now();
+        self.execution.wait_for_client(|client| !client.has_check_from_before(now))
+    }
+
+    fn new_history(
+        &mut self,
+        report: EtcdRound,
+        working_since: Duration,
+        requested: Duration,
+        began: Instant,
+    ) -> Result<FaultHistory> {
+        let active = self.execution.client.sample()?;
+        let injected = (began - self.execution.client.log().start).max(requested);
+        let down = self.execution.drill.down;
+        let etcd = EtcdHistory {
+            plan: self.plan,
+            report,
+            confirmed: Ok(active),
+            failed_check: None,
+            awaited_check: None,
+            is_watch_missing: false,
+            bypass: None,
+            is_cut_short: false,
+        };
+        Ok(FaultHistory {
+            kind: self.kind,
+            working_since,
+            mid_run: None,
+            requested,
+            injected,
+            active,
+            down,
+            planned_end: active + down,
+            healed: None,
+            heal_completed: None,
+            end: active,
+            evidence: FaultEvidence::default(),
+            missed_error: None,
+            server_ports: self.endpoints(&self.state.etcd.names()).iter().map(SocketAddr::port).collect(),
+            etcd: Some(etcd),
+        })
+    }
+
+    fn hold_then_heal(&mut self, fault: &mut FaultHistory) -> Result<()> {
+        let start = self.execution.client.log().start;
+        let limits = self.limits();
+        let victims = fault.etcd.as_ref().map(|etcd| etcd.report.members.clone()).unwrap_or_default();
+        if self.plan.leaves_service_alone()
+            && let Some(check) = &mut self.execution.client.when_alone
+        {
+            check.start_at(start + fault.injected + self.execution.drill.limits.gap.unwrap_or_default());
+        }
+        self.execution.phase(&format!("{} down", victims.join(", ")));
+        self.observe_until(fault, |evidence| evidence.may_heal_service())?;
+
+        let has_failed = self.with_evidence(fault, |evidence| evidence.has_service_failed());
+        if let Some(check) = &mut self.execution.client.when_alone {
+            check.stop();
+        }
+        let healed = self.end_failure()?;
+        fault.healed = Some(healed);
+        fault.heal_completed = Some(self.execution.client.now());
+        fault.end = healed;
+        for part in self.execution.context.faults.healed_evidence() {
+            fault.evidence.add(part);
+        }
+        self.note_return(&victims, start + healed);
+
+        if let Some(etcd) = &mut fault.etcd
+            && (has_failed || etcd.awaited_check.is_some())
+        {
+            etcd.is_cut_short = true;
+            return Ok(());
+        }
+        if let Some(requests) = &mut self.execution.client.requests {
+            requests.spared_until = start + healed + limits.for_recovery() + JUDGE_INTERVAL * 4;
+        }
+        self.execution.phase("healed; waiting for recovery");
+        let observed = self.observe_until(fault, |evidence| evidence.is_service_settled());
+        if let Some(requests) = &mut self.execution.client.requests {
+            requests.spared_until = Instant::now();
+        }
+        observed
+    }
+
+    fn note_return(&mut self, victims: &[String], healed: Instant) {
+        let is_real = self.plan.fault_of_service().is_none();
+        if is_real {
+            self.state.disturbed = Instant::now();
+        }
+        self.state.usage.forget_before(victims, healed);
+    }
+
+    fn observe_until(&mut self, fault: &mut FaultHistory, is_over: impl Fn(Evidence) -> bool) -> Result<()> {
+        loop {
+            let next = fault.end + JUDGE_INTERVAL;
+            self.execution.wait(|_, now| now >= next)?;
+            fault.end = self.execution.client.last_poll;
+            if let Some(mut etcd) = fault.etcd.take() {
+                self.update(fault, &mut etcd);
+                fault.etcd = Some(etcd);
+            }
+            if self.with_evidence(fault, &is_over) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Adds what the health checks, the checks and the connections with all members have shown.
+    fn update(&mut self, fault: &FaultHistory, etcd: &mut EtcdHistory) {
+        let start = self.execution.client.log().start;
+        let is_healed = fault.healed.is_some();
+        if !is_healed && self.plan.fault_of_service().is_none() {
+            let health = self.state.health;
+            let confirmed = health.confirmation(self.plan.action, &etcd.report.members[0], start + fault.active);
+            etcd.confirmed = confirmed.map(|at| at - start).ok_or_else(|| health.summary());
+        }
+
+        let always = self.judge_always(Some(start + fault.earliest_recovery()));
+        let when_alone = self.judge_when_alone();
+        let has_quorum = is_healed || self.plan.action != Action::Restart;
+        etcd.failed_check = etcd.failed_check.take().or(always.failed).or(when_alone.failed);
+        let client = &self.execution.client;
+        etcd.awaited_check = match (&client.always, &client.when_alone) {
+            (Some(check), _) if has_quorum && !always.has_counted_run => Some(check.option),
+            (_, Some(check)) if self.plan.leaves_service_alone() && !when_alone.has_counted_run => Some(check.option),
+            _ => None,
+        };
+
+        let sockets = &client.log().sockets;
+        if self.plan.leaves_service_alone() && !is_healed {
+            etcd.bypass = sockets.unknown_server(&fault.server_ports, fault.active);
+        }
+        let needs_watch_now = is_healed == (self.plan.demand == Demand::Nothing);
+        if needs_watch_now && !etcd.report.watched_members.is_empty() && !self.execution.drill.limits.allows_offline {
+            let failing = if self.plan.demand == Demand::Failover { &etcd.report.members[..] } else { &[] };
+            etcd.is_watch_missing = !sockets.has_events(fault.earliest_recovery(), &self.endpoints(failing));
+        }
+    }
+
+    /// Judges the runs of `--always` in order, each once a later health check has ended. A failure counts only if etcd
+    /// had a quorum throughout the run.
+    pub(super) fn judge_always(&mut self, counts_from: Option<Instant>) -> CheckResult {
+        let mut result = CheckResult::default();
+        let Some(check) = &self.execution.client.always else { return result };
+        let health = self.state.health;
+        for run in &check.runs[self.state.judged_runs..] {
+            let Some(had_quorum) = health.had_quorum(run.start, run.end) else { break };
+            self.state.judged_runs += 1;
+            if had_quorum && let Some(message) = run.failure.clone() {
+                let at = run.end - self.execution.client.log().start;
+                result.failed = Some(FailedCheck { option: check.option, at, message });
+                break;
+            }
+        }
+
+        let judged = check.runs[..self.state.judged_runs].iter().rev();
+        let mut recent = judged.take_while(|run| counts_from.is_some_and(|from| run.start > from));
+        let is_failure_pending = check.runs[self.state.judged_runs..].iter().any(|run| run.failure.is_some());
+        result.has_counted_run =
+            !is_failure_pending && recent.any(|run| health.had_quorum(run.start, run.end) == Some(true));
+        result
+    }
+
+    fn judge_when_alone(&self) -> CheckResult {
+        let client = &self.execution.client;
+        let Some(check) = client.when_alone.as_ref().filter(|_| self.plan.leaves_service_alone()) else {
+            return CheckResult::default();
+        };
+        let failed = check.runs.iter().find_map(|run| {
+            let message = run.failure.clone()?;
+            Some(FailedCheck { option: check.option, at: run.end - client.log().start, message })
+        });
+        CheckResult { failed, has_counted_run: !check.runs.is_empty() }
+    }
+
+    fn endpoints(&self, members: &[String]) -> BTreeSet<SocketAddr> {
+        self.state.etcd.endpoints_of(members)
+    }
+
+    fn limits(&self) -> Limits {
+        let limits = self.execution.drill.limits;
+        if self.plan.demand == Demand::Nothing { Limits { gap: None, ..limits } } else { limits }
+    }
+
+    fn with_evidence<T>(&self, fault: &FaultHistory, judge: impl Fn(Evidence) -> T) -> T {
+        let victims = fault.etcd.as_ref().map(|etcd| &etcd.report.members[..]).unwrap_or_default();
+        let log = self.execution.client.log();
+        let sockets = log.sockets.focused_on(&self.endpoints(victims));
+        let limits = self.limits();
+        judge(Evidence { trace: &log.trace, sockets: &sockets, fault, pace: self.pace, limits, assume: Assume::Best })
+    }
+}

@@ -4,7 +4,6 @@ use serde::Serialize;
 
 use super::report::{indented, result, sections};
 use crate::drill::Limits;
-use crate::fault::time::seconds;
 use crate::record::{EtcdRound, RoundReport, RoundResult, line};
 use crate::render::table;
 
@@ -22,8 +21,8 @@ impl EtcdSummary {
         let mut table = table::new(["FAILURE", "MEMBER", "EACH SECOND", "RESULT"]);
         table.add_rows(rounds.iter().map(|round| row(round)));
 
-        let limit = seconds(limits.gap.unwrap_or_default());
-        let legend = format!("\n. works   x fails or waits   | the failure begins or ends   (limit: {limit})\n");
+        let limit = limits.gap.unwrap_or_default();
+        let legend = format!("\n. works   x fails or waits   | the failure begins or ends   (limit: {limit:?})\n");
         let mut parts = vec![self.heading(baseline) + &table::text(&table) + &legend];
         parts.extend(sections(rounds, details));
         parts.extend(omission_advice(rounds));

@@ -13,7 +13,7 @@ use crate::drill::context::RoundContext;
 use crate::drill::round::Execution;
 use crate::drill::spec::{Action, Round};
 use crate::fault::{FaultRequest, FlapSchedule, Kind, Lifetime, PartitionRequest, PeerSpec};
-use crate::inject::Sockets;
+use crate::inject::{Sockets, apply_flap};
 use crate::linux::thread::start_in;
 use crate::ops::{Injection, Prepared, Subject, TargetSelector};
 use crate::recorded_run::apply_to_nodes;
@@ -41,13 +41,18 @@ impl Execution<'_> {
 impl Turn<'_, '_> {
     /// `None` if the failure needs no rules.
     pub(super) fn prepare(&mut self, victims: &[String]) -> Result<Option<Prepared>> {
-        let Some(injection) = self.injection(victims) else { return Ok(None) };
+        let Some(subject) = self.subject(victims) else { return Ok(None) };
+        let mut injection = Injection { subject, flap: None };
+        if let (Action::Flap(_), Subject::Fault { request, .. }) = (self.plan.action, &mut injection.subject) {
+            injection.flap = Some(apply_flap(FLAP, &mut request.lifetime)?);
+        }
+
         let setup = self.execution.context.setup;
         let prepare = || setup.prepare_injection(&injection, false, &mut Sockets::default());
         self.execution.while_polling(prepare).map(Some)
     }
 
-    fn injection(&self, victims: &[String]) -> Option<Injection> {
+    fn subject(&self, victims: &[String]) -> Option<Subject> {
         let drill = self.execution.drill;
         let subject = match self.plan.action {
             Action::Fault(kind) | Action::Flap(kind) => {
@@ -80,7 +85,7 @@ impl Turn<'_, '_> {
             }
             Action::Restart => return None,
         };
-        Some(Injection { subject, flap: matches!(self.plan.action, Action::Flap(_)).then_some(FLAP) })
+        Some(subject)
     }
 
     /// Returns when the failure began.

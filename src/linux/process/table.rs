@@ -80,6 +80,13 @@ impl ProcessTable {
         found
     }
 
+    /// The running processes of these sessions, and their descendants in other sessions.
+    pub(crate) fn of_sessions(&self, sessions: &[u32]) -> Vec<u32> {
+        let members = self.running().filter(|(_, stat)| sessions.contains(&stat.session));
+        let roots: Vec<_> = members.map(|(pid, _)| pid).collect();
+        self.with_descendants(&roots, |_| false)
+    }
+
     /// The running children of a process.
     pub(crate) fn children_of(&self, pid: u32) -> &[u32] {
         self.children().get(&pid).map_or(&[], Vec::as_slice)

@@ -45,12 +45,8 @@ impl LabVictims {
 
     /// Whether a process of these sessions, or a descendant of one, has a route to any victim now.
     pub(in crate::scenario) fn is_reachable_by(&self, sessions: &[u32]) -> Result<bool> {
-        let table = ProcessTable::default();
-        let members = table.running().filter(|(_, stat)| sessions.contains(&stat.session));
-        let roots: Vec<_> = members.map(|(pid, _)| pid).collect();
-
         let mut seen = HashSet::new();
-        for pid in table.with_descendants(&roots, |_| false) {
+        for pid in ProcessTable::default().of_sessions(sessions) {
             // The process may have exited.
             let Ok(ns) = NetNs::of_pid(pid) else { continue };
             if seen.insert(ns.id()?) && self.is_reachable_from(&ns)? {

@@ -30,6 +30,7 @@ pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Re
         faults: BTreeSet::new(),
         stand_ins: BTreeMap::new(),
         partitions: Vec::new(),
+        background_nodes: BTreeMap::new(),
         may_keep_followers: false,
     };
     let mut known = BTreeSet::new();
@@ -72,6 +73,8 @@ struct Checker<'a> {
     /// Placeholder values for variables that are picked at run time.
     stand_ins: BTreeMap<String, String>,
     partitions: Vec<EarlierPartition>,
+    /// The node of each named background step so far.
+    background_nodes: BTreeMap<String, Option<String>>,
     /// Whether `followers` may still mean the nodes of an earlier fault or action.
     may_keep_followers: bool,
 }
@@ -100,6 +103,11 @@ impl Checker<'_> {
                 self.partitions.retain(|one| !names.is_all() && !is_named(one));
             }
             Action::Pick(pick) => self.pick(pick, &prediction),
+            Action::Run(run) if run.background => {
+                if let Some(name) = &step.name {
+                    self.background_nodes.insert(name.clone(), run.node.clone());
+                }
+            }
             _ => {}
         }
         Ok(writes)
@@ -136,6 +144,7 @@ impl Checker<'_> {
             Action::Run(run) => self.command(&run.command, run.node.as_deref())?,
             Action::Probe(probe) => self.probe(probe, false)?,
             Action::Wait(condition) | Action::Expect(condition) => self.test(&condition.test)?,
+            Action::Pick(Pick { used_by: Some(name), .. }) => self.used_by(name)?,
             Action::Pick(pick) => self.command(pick.command.as_deref().unwrap_or_default(), pick.node.as_deref())?,
             Action::Sleep(_) | Action::Repeat(_) | Action::OneOf(_) => {}
         }
@@ -227,6 +236,20 @@ impl Checker<'_> {
     fn command(&self, command: &str, node: Option<&str>) -> Result<()> {
         let script = self.context.script(command, node)?;
         node.filter(|_| script.via.is_none()).map_or(Ok(()), |node| self.context.target(node).map(drop))
+    }
+
+    fn used_by(&self, name: &str) -> Result<()> {
+        let cluster = &self.context.cluster;
+        cluster.require_members()?;
+        if let Some(member) = cluster.members().find(|member| member.client_port.is_none()) {
+            bail!("cannot find connections to node {}: it has no client-port", member.name);
+        }
+        if let Some(Some(node)) = self.background_nodes.get(name)
+            && cluster.is_remote_node(node)
+        {
+            bail!("{name:?} runs on the remote node {node}, but `used-by` reads only the sockets of this host");
+        }
+        Ok(())
     }
 
     fn probe(&self, probe: &Probe, must_expect: bool) -> Result<()> {

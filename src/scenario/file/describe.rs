@@ -1,6 +1,6 @@
 //! Describes steps for the plan, the progress output and the record.
 
-use super::{Action, Claim, ClusterTest, Condition, Inject, Names, Order, ReadyCheck, Restart, Step, Test};
+use super::{Action, Claim, ClusterTest, Condition, Inject, Names, Order, ReadyCheck, Restart, Stays, Step, Test};
 use crate::fault::Sides;
 use crate::fault::time::seconds;
 use crate::scenario::request::StepRequest;
@@ -11,6 +11,7 @@ pub(in crate::scenario) fn describe(step: &Step) -> String {
     let what = describe_action(&step.action) + &lasts;
     match (&step.name, &step.action) {
         (None, _) => what,
+        (Some(name), Action::Expect(Condition { stays: Some(stays), .. })) => format!("{name} ({})", staying(*stays)),
         (Some(name), Action::Run(_) | Action::Pick(_) | Action::Expect(_)) => name.clone(),
         (Some(name), Action::Sleep(sleep)) if sleep.least.is_zero() => name.clone(),
         (Some(name), _) => format!("{name} ({what})"),
@@ -32,8 +33,11 @@ pub(in crate::scenario) fn describe_action(action: &Action) -> String {
         Action::Wait(what) => format!("wait for {}", condition(what)),
         Action::Expect(what) => format!("expect {}", condition(what)),
         Action::Pick(pick) => {
-            let printed = |command: &String| format!("output of `{}`", first_line(command));
-            let of = pick.command.as_ref().map_or_else(|| list(&pick.of), printed);
+            let of = match (&pick.command, &pick.used_by) {
+                (Some(command), _) => format!("output of `{}`", first_line(command)),
+                (None, Some(name)) => format!("the member used by {name:?}"),
+                (None, None) => list(&pick.of),
+            };
             format!("pick {{{{{}}}}}: {of}", pick.name)
         }
         // Planning has already expanded blocks into steps.
@@ -90,7 +94,7 @@ pub(in crate::scenario) fn ready(ready: &ReadyCheck) -> String {
 
 /// Describes the condition of a `wait` or `expect` step.
 pub(in crate::scenario) fn condition(condition: &Condition) -> String {
-    let what = match &condition.test {
+    let mut what = match &condition.test {
         Test::Cluster(test) => cluster(test),
         Test::Running(nodes) => format!("{} to be running", nodes.join(", ")),
         Test::Recovered(duration) => format!("a steady cluster for {}", seconds(*duration)),
@@ -106,7 +110,21 @@ pub(in crate::scenario) fn condition(condition: &Condition) -> String {
             format!("at least {at_least}{most} packets to match {fault}")
         }
     };
-    condition.within.map_or(what.clone(), |within| format!("{what} within {}", seconds(within)))
+    if let Some(within) = condition.within {
+        what = format!("{what} within {}", seconds(within));
+    }
+    if let Some(stays) = condition.stays {
+        what = format!("{what}, {}", staying(stays));
+    }
+    what
+}
+
+fn staying(stays: Stays) -> String {
+    let text = format!("staying true for {}", seconds(stays.duration));
+    match stays.max_gap {
+        Some(max_gap) => format!("{text} with gaps of at most {}", seconds(max_gap)),
+        None => text,
+    }
 }
 
 fn cluster(test: &ClusterTest) -> String {

@@ -8,7 +8,7 @@ use toml::Spanned;
 
 use super::alias::Alias;
 use super::variables::{fill, is_name, size, undefined};
-use super::{Action, Pick, Scenario, Sleep, Step};
+use super::{Action, Condition, Pick, Scenario, Sleep, Step};
 use crate::cluster::Lines;
 
 /// Maximum number of steps after expanding `repeat` and `one-of`.
@@ -125,6 +125,8 @@ struct Planner {
     values: BTreeMap<String, String>,
     /// The names that [`fill`] left in the text, each with its first `LINE: FIELD`.
     undefined: BTreeMap<String, String>,
+    /// The names of the background steps so far.
+    background_names: BTreeSet<String>,
     earliest: Duration,
     steps: Vec<PlannedStep>,
     bytes: usize,
@@ -185,7 +187,14 @@ impl Planner {
                 *sleep = Sleep { least: time, most: time };
                 took = time;
             }
+            Action::Wait(Condition { stays: Some(stays), .. })
+            | Action::Expect(Condition { stays: Some(stays), .. }) => {
+                took = stays.duration;
+            }
             _ => {}
+        }
+        if step.is_background() {
+            self.background_names.extend(step.name.clone());
         }
         self.bytes += size(&mut step) + id.len();
         if self.bytes > MAX_PLAN_BYTES {
@@ -202,8 +211,15 @@ impl Planner {
         if !is_name(&pick.name) {
             return Err(format!("pick.as: invalid name {:?}; use letters, digits, '-' and '_'", pick.name));
         }
-        if pick.command.is_some() != pick.of.0.is_empty() {
-            return Err("pick: set exactly one of `of` and `command`".into());
+        let sources = [!pick.of.0.is_empty(), pick.command.is_some(), pick.used_by.is_some()];
+        if sources.into_iter().filter(|is_set| *is_set).count() != 1 {
+            return Err("pick: set exactly one of `of`, `command` and `used-by`".into());
+        }
+        if let Some(name) = &pick.used_by {
+            if pick.node.is_some() {
+                return Err("pick: `node` needs command".into());
+            }
+            self.require_background_step(name)?;
         }
         let live = format!("{{{{{}}}}}", pick.name);
         let value = match self.draw(pick.of.0.len()) {
@@ -218,6 +234,15 @@ impl Planner {
         };
         self.values.insert(pick.name.clone(), value);
         Ok(())
+    }
+
+    fn require_background_step(&self, name: &str) -> Result<(), String> {
+        if self.background_names.contains(name) {
+            return Ok(());
+        }
+        let known: Vec<_> = self.background_names.iter().map(|name| format!("{name:?}")).collect();
+        let known = if known.is_empty() { "none".into() } else { known.join(", ") };
+        Err(format!("pick.used-by: no earlier background step has the name {name:?}; names: {known}"))
     }
 
     /// A list may hold any words, such as `["majority", "halves"]` for `--split`. Among those, only reserved names count.
@@ -308,6 +333,13 @@ mod tests {
                 "1: step 1: {{y}} is undefined",
             ),
             ("[[steps]]\npick = { as = \"x\" }", "1: step 1: pick: "),
+            ("[[steps]]\npick = { as = 'x', of = 'a', used-by = 'app' }", "1: step 1: pick: set exactly one"),
+            ("[[steps]]\npick = { as = 'x', node = 'a', used-by = 'app' }", "1: step 1: pick: `node` needs command"),
+            (
+                "steps = [{ name = 'app', run.command = 'true' }, { pick = { as = 'x', used-by = 'app' } }]",
+                "1: step 2: pick.used-by: no earlier background step has the name \"app\"; names: none",
+            ),
+            ("steps = [{ expect = { live = 'a', stays = '5s' } }, { at = '4s', heal = 'all' }]", "1: step 2: at: "),
             ("[[steps]]\nrepeat.times = 1\n[[steps.repeat.steps]]\nat = \"1s\"\nsleep = \"1s\"", "3: step 1.1.1: at: "),
         ] {
             let error = planned(text, 1).unwrap_err();

@@ -257,6 +257,8 @@ pub(crate) struct Pick {
     /// A command whose output is the value, as an alternative to `of`.
     pub(crate) command: Option<String>,
     pub(crate) node: Option<String>,
+    /// The name of an earlier background step. The value is the member that its command uses.
+    pub(crate) used_by: Option<String>,
 }
 
 /// The condition of a `wait` or `expect` step.
@@ -266,6 +268,28 @@ pub(crate) struct Condition {
     pub(crate) test: Test,
     /// How long to wait for the condition. With `None`, it must hold at the first check.
     pub(crate) within: Option<Duration>,
+    pub(crate) stays: Option<Stays>,
+}
+
+/// The requirement that a condition remains true.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Stays {
+    pub(crate) duration: Duration,
+    /// The longest time for which the condition may be false or unanswered. With `None`, every check must succeed.
+    pub(crate) max_gap: Option<Duration>,
+}
+
+impl Stays {
+    fn from_keys(stays: Option<Time>, max_gap: Option<Time>) -> Result<Option<Self>, &'static str> {
+        match (stays, max_gap) {
+            (None, None) => Ok(None),
+            (None, Some(_)) => Err("`max-gap` needs `stays`, the time for which the condition must stay true"),
+            (Some(Time(Duration::ZERO)), _) => Err("`stays` must be greater than zero, e.g. 10s"),
+            (Some(Time(duration)), None | Some(Time(Duration::ZERO))) => Ok(Some(Self { duration, max_gap: None })),
+            (Some(Time(duration)), Some(Time(gap))) if gap >= duration => Err("`max-gap` must be shorter than `stays`"),
+            (Some(Time(duration)), Some(Time(gap))) => Ok(Some(Self { duration, max_gap: Some(gap) })),
+        }
+    }
 }
 
 /// What a condition checks. A probe needs `--expect`. Hits are the packets that a fault
@@ -539,6 +563,8 @@ struct RawCondition {
     at_least: Option<u64>,
     at_most: Option<u64>,
     within: Option<Time>,
+    stays: Option<Time>,
+    max_gap: Option<Time>,
 }
 
 impl TryFrom<RawCondition> for Condition {
@@ -568,6 +594,7 @@ impl TryFrom<RawCondition> for Condition {
         if let Some((_, field, other)) = misplaced.iter().find(|(wrong, ..)| *wrong) {
             return Err(format!("`{field}` needs {other}"));
         }
+        let stays = Stays::from_keys(raw.stays, raw.max_gap)?;
         let run = |command| Run { node: raw.node, exit: raw.exit, output: raw.output, ..Run::new(command) };
         let steady = raw.steady.map(|time| time.0);
         // With `at-most`, the default minimum is 0 instead of 1.
@@ -580,7 +607,7 @@ impl TryFrom<RawCondition> for Condition {
         ];
         let mut tests = tests.into_iter().flatten();
         match (tests.next(), tests.next()) {
-            (Some(test), None) => Ok(Self { test, within: raw.within.map(|time| time.0) }),
+            (Some(test), None) => Ok(Self { test, within: raw.within.map(|time| time.0), stays }),
             (None, _) => Err("the condition is empty; set quorum, no-quorum, able, not-able, live, not-live, leader, \
                               not-leader, steady, probe, command or hits"
                 .into()),
@@ -650,7 +677,7 @@ mod tests {
         assert_eq!(scenario.steps[0].get_ref().at, Some(Duration::from_secs(2)));
         assert_eq!(*actions[1], Action::Do(Verb::Kill, Names(vec!["etcd1".into()])));
         assert!(matches!(actions[2], Action::Repeat(Repeat { times, steps }) if times.get() == 2 && steps.len() == 1));
-        let Action::Expect(Condition { test: Test::Cluster(asked), within }) = actions[3] else { panic!() };
+        let Action::Expect(Condition { test: Test::Cluster(asked), within, .. }) = actions[3] else { panic!() };
         assert_eq!((asked.from.as_deref(), *within), (Some("agent"), Some(Duration::from_secs(5))));
         assert!(matches!(actions[4], Action::Heal(names) if names.is_all()));
     }
@@ -676,6 +703,10 @@ mod tests {
                 "1: step 2.2.2.1.1: wait.live: ",
                 "a name or a list",
             ),
+            ("[[steps]]\nexpect = { live = 'a', max-gap = '1s' }", "2: step 1: expect: ", "`max-gap` needs `stays`"),
+            ("[[steps]]\nwait = { live = 'a', stays = '1s', max-gap = '1s' }", "2: step 1: wait: ", "must be shorter"),
+            ("[[steps]]\nexpect = { live = 'a', stays = '0s' }", "2: step 1: expect: ", "greater than zero"),
+            ("[[steps]]\nexpect = { stays = '1s' }", "2: step 1: expect: ", "the condition is empty"),
             ("steps = [", "1: ", ""),
             ("", "1: ", "missing field `steps`"),
             ("\nsteps = []", "2: steps: ", "empty"),

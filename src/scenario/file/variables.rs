@@ -105,7 +105,9 @@ fn texts(step: &mut Step) -> Vec<&mut String> {
                 test.claims.iter_mut().flat_map(|(_, names)| &mut names.0).chain(&mut test.from).collect()
             }
         },
-        Action::Pick(pick) => pick.of.0.iter_mut().chain(&mut pick.command).chain(&mut pick.node).collect(),
+        Action::Pick(pick) => {
+            pick.of.0.iter_mut().chain(&mut pick.command).chain(&mut pick.node).chain(&mut pick.used_by).collect()
+        }
         Action::Inject(Inject::Request(_)) | Action::Sleep(_) | Action::Repeat(_) | Action::OneOf(_) => Vec::new(),
     };
     texts.extend(&mut step.name);

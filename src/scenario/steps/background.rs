@@ -24,8 +24,7 @@ pub(super) struct Background(Vec<BackgroundStep>);
 
 struct BackgroundStep {
     id: String,
-    /// The step's name, or else the first line of its command.
-    name: String,
+    name: Option<String>,
     command: StepCommand,
     run: Run,
 }
@@ -37,7 +36,7 @@ impl Background {
         if let Some(time) = run.within {
             command.job.kill_after(time.0)?;
         }
-        let name = name.map_or_else(|| first_line(run.without_exec()), str::to_owned);
+        let name = name.map(str::to_owned);
         self.0.push(BackgroundStep { id: runner.step.clone(), name, command, run: run.clone() });
         Ok(())
     }
@@ -50,6 +49,12 @@ impl Background {
     /// The session IDs of the commands.
     pub(super) fn sessions(&self) -> Vec<u32> {
         self.0.iter().map(|step| step.command.job.session()).collect()
+    }
+
+    /// The session ID of the latest command with this step name.
+    pub(super) fn session_of(&self, name: &str) -> Option<u32> {
+        let step = self.0.iter().rfind(|step| step.name.as_deref() == Some(name))?;
+        Some(step.command.job.session())
     }
 
     /// Gives the commands time to exit after the last step. The faults must still be active, because a command could
@@ -99,7 +104,8 @@ impl Background {
             runner.record.set_step(Some(&step.id));
             step.command.record(&step.id, runner.record);
             if let Some(reason) = step.failure() {
-                failures.push(background_failure(&step.id, &step.name, &reason));
+                let name = step.name.unwrap_or_else(|| first_line(step.run.without_exec()));
+                failures.push(background_failure(&step.id, &name, &reason));
             } else if step.command.job.exit.is_none() && !step.run.any_exit {
                 unjudged.push(step.id);
             }

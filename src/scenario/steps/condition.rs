@@ -12,22 +12,36 @@ use crate::record::Event;
 use crate::scenario::context::claims;
 use crate::scenario::context::claims::Steady;
 use crate::scenario::file::describe::first_line;
-use crate::scenario::file::{Probe, Test};
+use crate::scenario::file::{Condition, Probe, Test};
 use crate::scenario::state::{Runner, Verdict};
 
 /// Minimum uptime for a service to count as running. A service in a crash loop exits sooner.
 const MIN_UPTIME: Duration = Duration::from_secs(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time limit for the command of a condition without `within`.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Runner<'_> {
+    /// Waits until the condition holds, for up to `within` since `start`, and then checks its `stays`.
+    pub(super) fn check_condition(&self, condition: &Condition, start: Instant, within: Duration) -> Result<Verdict> {
+        let test = &condition.test;
+        let mut steady = Steady::default();
+        let Some(stays) = condition.stays else { return self.wait_for(test, &mut steady, start, within) };
+
+        if !within.is_zero()
+            && let Err(reason) = self.wait_for(test, &mut steady, start, within)?
+        {
+            return Ok(Err(reason));
+        }
+        self.check_stays(test, stays, &mut steady)
+    }
+
     /// Evaluates the test until it is met or `within` has passed since `start`, and returns the last result.
-    pub(super) fn wait_for(&self, test: &Test, start: Instant, within: Duration) -> Result<Verdict> {
-        let (mut steady, mut previous) = (Steady::default(), None);
+    fn wait_for(&self, test: &Test, steady: &mut Steady, start: Instant, within: Duration) -> Result<Verdict> {
+        let mut previous = None;
         let verdict = loop {
             let left = if within.is_zero() { COMMAND_TIMEOUT } else { within.saturating_sub(start.elapsed()) };
-            let verdict = self.evaluate(test, &mut steady, left)?;
+            let verdict = self.evaluate(test, steady, left)?;
             if verdict.is_ok() || start.elapsed() >= within || !self.cancel.sleep(POLL_INTERVAL) {
                 break verdict;
             }

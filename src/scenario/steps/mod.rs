@@ -6,8 +6,10 @@ mod command;
 mod condition;
 mod pick;
 mod restart;
+mod stays;
 mod stopwatch;
 mod storm_evidence;
+mod used_member;
 
 use std::time::{Duration, Instant};
 
@@ -106,7 +108,7 @@ impl<'a> Steps<'a> {
     /// Repeats a storm's recovery check, because COMMAND may have broken the cluster during the quiet period.
     fn confirm_recovery(&mut self, condition: &Condition) -> Result<()> {
         let within = condition.within.unwrap_or(DEFAULT_WAIT);
-        if let Err(reason) = self.runner.wait_for(&condition.test, Instant::now(), within)? {
+        if let Err(reason) = self.runner.check_condition(condition, Instant::now(), within)? {
             self.failures.push(format!("after COMMAND exited: {reason}"));
         }
         Ok(())
@@ -215,9 +217,12 @@ impl<'a> Steps<'a> {
         let (start, runner) = (Instant::now(), &self.runner);
         let verdict = match self.resolver.resolve(runner, &step.action, within)? {
             Ok(Resolved { action: Action::Wait(resolved) | Action::Expect(resolved), partition }) => {
-                let verdict = runner.wait_for(&resolved.test, start, within)?;
+                let verdict = runner.check_condition(&resolved, start, within)?;
                 let has_ended = |step: &String| runner.faults.in_effect().iter().all(|(other, _)| other != step);
                 match partition.filter(has_ended) {
+                    Some(step) if verdict.is_ok() && condition.stays.is_some() => {
+                        Err(format!("the partition of step {step} ended before `stays` had passed"))
+                    }
                     Some(step) if verdict.is_ok() => {
                         Err(format!("the condition was met only after the partition of step {step} had ended"))
                     }
@@ -265,7 +270,7 @@ impl<'a> Steps<'a> {
                 self.runner.cancel.sleep(sleep.least);
                 Ok(())
             }
-            Action::Pick(pick) => Ok(self.runner.pick(pick)?),
+            Action::Pick(pick) => Ok(self.runner.pick(pick, &self.background)?),
             Action::Wait(_) | Action::Expect(_) | Action::Repeat(_) | Action::OneOf(_) => {
                 Err(anyhow!("internal error: a condition or block is not an action").into())
             }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::background::Background;
 use crate::record::Event;
 use crate::scenario::file::Pick;
 use crate::scenario::state::Runner;
@@ -13,11 +14,16 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_VALUE_BYTES: usize = 4096;
 
 impl Runner<'_> {
-    pub(in crate::scenario) fn pick(&mut self, pick: &Pick) -> Result<()> {
-        let value = match (&pick.command, pick.of.0.as_slice()) {
+    pub(super) fn pick(&mut self, pick: &Pick, background: &Background) -> Result<()> {
+        let value = match (&pick.command, &pick.used_by) {
             (Some(command), _) => self.printed_value(command, pick.node.as_deref())?,
-            (None, values) => {
-                let chosen = fastrand::Rng::with_seed(pick.seed.unwrap_or_default()).choice(values);
+            (None, Some(name)) => {
+                let session =
+                    background.session_of(name).with_context(|| format!("unknown background step {name:?}"))?;
+                self.used_member(name, session).with_context(|| format!("background step {name:?}"))?
+            }
+            (None, None) => {
+                let chosen = fastrand::Rng::with_seed(pick.seed.unwrap_or_default()).choice(&pick.of.0);
                 chosen.context("pick has no value to choose")?.clone()
             }
         };

@@ -135,7 +135,7 @@ impl Storm {
             } else {
                 Test::Recovered(STABLE_LEADER_PERIOD)
             };
-            steps.push(step("wait", Action::Wait(Condition { test, within: Some(self.quiet_end) })));
+            steps.push(step("wait", Action::Wait(Condition { test, within: Some(self.quiet_end), stays: None })));
         }
         let no_op = Action::Sleep(Sleep { least: Duration::ZERO, most: Duration::ZERO });
         steps.extend(closing_step(self.lasts + self.quiet_end, "end of the storm", "sleep", no_op));

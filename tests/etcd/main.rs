@@ -28,5 +28,6 @@ testkit::shell_modules!(
     storm_evidence,
     telemetry,
     through_sudo,
-    tls
+    tls,
+    used_member
 );

@@ -1,3 +1,3 @@
 //! `playdead run` and `playdead storm` without etcd.
 
-testkit::shell_modules!(background, health_checks, input, records, restarts, step_processes, storm);
+testkit::shell_modules!(background, health_checks, input, records, restarts, stays, step_processes, storm, used_by);

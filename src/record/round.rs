@@ -21,7 +21,7 @@ pub(crate) struct RoundReport {
     pub(crate) result: RoundResult,
     /// Why the round did not pass.
     pub(crate) reasons: Vec<String>,
-    pub(crate) hint: Option<&'static str>,
+    pub(crate) hint: Option<String>,
     /// From the injection to the first error.
     pub(crate) first_error_ms: Option<f64>,
     pub(crate) first_error: Option<String>,
@@ -82,6 +82,8 @@ pub(crate) struct EtcdRound {
     pub(crate) members_in_use: Vec<String>,
     /// Those of them that served a watch with frequent events.
     pub(crate) watched_members: Vec<String>,
+    /// The members to which the service kept a connection that this round could not test, because it was idle.
+    pub(crate) idle_members: Vec<String>,
     /// `.` or `x` for each second, and `|` for the start and the end of the fault.
     pub(crate) each_second: String,
     /// A few words on the result.
@@ -178,7 +180,7 @@ impl RoundReport {
             (self.paused_ms >= NOTABLE_PAUSE_MS && self.result != RoundResult::Untested).then(|| {
                 format!("drill itself was paused for {:.2} s, so the times are less exact", self.paused_ms / 1e3)
             }),
-            self.hint.map(|hint| format!("hint: {hint}")),
+            self.hint.as_ref().map(|hint| format!("hint: {hint}")),
         ];
         let remarks = remarks.into_iter().flatten();
         if has_fault { roles.chain(remarks).collect() } else { remarks.collect() }

@@ -20,6 +20,7 @@ testkit::shell_modules!(
     client_table,
     configurations,
     drill,
+    drill_etcd,
     follower,
     guide,
     known_bugs,

@@ -1,6 +1,6 @@
 //! What the client's sockets have done in one round. All times count from the start of the round.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -27,6 +27,10 @@ pub(in crate::drill) struct Activity {
     pub(super) outside_scope: Option<String>,
     /// The latest [`Sample::listening_port`].
     pub(in crate::drill) listening_port: Option<u16>,
+    /// See [`Sample::has_whole_namespace`].
+    pub(super) has_whole_namespace: bool,
+    /// The [`Sample::bystanders`], each with the last sample that had it.
+    pub(super) bystanders: BTreeMap<(u32, String), Duration>,
     /// The other programs that count as part of the client.
     pub(in crate::drill) followed: Vec<String>,
 }
@@ -102,6 +106,8 @@ impl Activity {
         self.blind_spot = sample.blind_spot;
         self.outside_scope = self.outside_scope.take().or(sample.outside_scope);
         self.listening_port = sample.listening_port.or(self.listening_port);
+        self.has_whole_namespace = sample.has_whole_namespace;
+        self.bystanders.extend(sample.bystanders.into_iter().map(|program| (program, at)));
 
         let mut previous = std::mem::take(&mut self.open);
         for seen in sample.connections {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Assume, Evidence, Trace, ms};
 use crate::drill::spec::DrillKind;
-use crate::record::{RoundReport, RoundResult};
+use crate::record::{EtcdRound, RoundReport, RoundResult};
 
 /// If a pause delays the heal by more than this, the client has faced a longer outage than the user asked for.
 const MAX_HEAL_DELAY: Duration = Duration::from_secs(1);
@@ -102,10 +102,12 @@ fn undecided(report: RoundReport, trace: &Trace) -> RoundReport {
     // The deciding pause may be older than the fault.
     let paused_ms = ms(trace.pauses.total());
     let paused = paused_ms / 1e3;
+    let summary = "drill itself was paused".into();
+    let etcd = report.etcd.clone().map(|etcd| EtcdRound { summary, failover_ms: None, was_missed: false, ..etcd });
     RoundReport {
         result: RoundResult::Untested,
         reasons: vec![format!("drill itself was paused for {paused:.2} s, which could have decided this round")],
-        hint: Some("drill was stopped or the machine is overloaded; repeat the round with --kinds"),
+        hint: Some("drill was stopped or the machine is overloaded; repeat the round with --kinds".into()),
         paused_ms,
         partial_recovery: false,
         hung: false,
@@ -116,6 +118,7 @@ fn undecided(report: RoundReport, trace: &Trace) -> RoundReport {
         failover_to: None,
         offline: false,
         moved_to: None,
+        etcd,
         ..report
     }
 }

@@ -95,6 +95,7 @@ impl Evidence<'_> {
         if self.limits.allows_offline {
             return false;
         }
+        let limit = limit + self.pace.slow_traffic.unwrap_or_default();
         self.longest_time_without(self.replacement_traffic(), self.fault.active)
             .is_none_or(|time| time > limit + MARGIN)
     }
@@ -121,7 +122,7 @@ impl Evidence<'_> {
             return None;
         }
         let latest = self.replacement_traffic().next_back()?;
-        let is_recent = latest.before + self.pace.stall() + MARGIN > self.fault.ended();
+        let is_recent = latest.before + self.pace.traffic_stall() + MARGIN > self.fault.ended();
         (is_recent && !latest.exchange.is_peer).then_some(latest.exchange.contact.endpoint)
     }
 

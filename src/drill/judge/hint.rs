@@ -1,5 +1,7 @@
 //! Advice for the user on a round. drill cannot know the client's settings, so each hint starts from what it has seen.
 
+use std::time::Duration;
+
 use super::activity::Connection;
 use super::measured::Measured;
 use super::stalls::{Stall, Stalled};
@@ -7,36 +9,68 @@ use super::{Doubt, Evidence, MARGIN};
 use crate::drill::spec::DrillKind;
 use crate::inject::Flow;
 
+const BLOCKING_RECONNECT: &str =
+    "a new connection got no reply in time; check that the connect timeout covers the handshake";
+
+/// Whether the client's work waited, and not only one of its connections.
+fn is_of_client(stall: &Stall) -> bool {
+    stall.connection().is_none()
+}
+
+/// When a connection got its first data, or else until when it waited for that.
+fn first_data(connection: &Connection) -> Duration {
+    connection.receipts.first().copied().unwrap_or(connection.last_seen)
+}
+
 impl Evidence<'_> {
-    /// `stall` is the first one that has lasted too long.
-    pub(super) fn hint(&self, measured: &Measured, stall: Option<&Stall>) -> Option<&'static str> {
+    /// Explains a limit that has failed. `during` and `after` are the overdue stalls under the fault and after it.
+    pub(super) fn failed_hint(&self, measured: &Measured, during: &[Stall], after: &[Stall]) -> &'static str {
         let is_late = self.late_notice(measured, None).is_some();
         let has_excessive_gap = self.excessive_gap().is_some();
-        let recovers_late = self.late_recovery(measured, None).is_some();
+        let is_recovery_judged = self.is_recovery_judged(after);
+        let recovers_late = is_recovery_judged && self.late_recovery(measured, None).is_some();
+        let after = if is_recovery_judged { after } else { &[] };
+        let stall = during.first().or(after.first());
 
         let is_usual_pace = measured.works_without_error() && self.pace.period + MARGIN >= measured.silence;
         if is_usual_pace && (is_late || has_excessive_gap) {
-            return Some("the client's operations are too far apart for this limit");
+            return "the client's operations are too far apart for this limit";
         }
+        if is_late && measured.hangs() {
+            return self.hang_hint(stall);
+        }
+
+        // Otherwise a slow reconnect is in the background, and harms nothing.
+        let is_blocked_during = during.first().is_some_and(is_of_client) && self.has_stuck_reconnect();
+        let is_blocked_after =
+            (recovers_late || after.first().is_some_and(is_of_client)) && self.has_reconnect_beyond_recovery_limit();
+        if is_blocked_during || is_blocked_after {
+            return BLOCKING_RECONNECT;
+        }
+
+        if recovers_late {
+            self.recovery_hint()
+        } else if is_late {
+            "the client reacted, but too late; shorten its timeouts, or retry less"
+        } else if let Some(stall) = stall {
+            self.stall_hint(stall)
+        } else if has_excessive_gap {
+            self.gap_hint(measured)
+        } else if self.limits.is_strict && self.do_errors_keep_returning() {
+            "the client keeps sending some requests to the failed peer; retry them on another server"
+        } else {
+            "the client exited instead of reconnecting; check that it handles connection errors"
+        }
+    }
+
+    /// Points out what the limits have allowed. `stall` is the first one that only the heal has ended.
+    pub(super) fn passed_hint(&self, measured: &Measured, stall: Option<&Stall>) -> Option<&'static str> {
         if measured.hangs() {
             return Some(self.hang_hint(stall));
         }
-        // Otherwise a slow reconnect is in the background, and harms nothing.
-        let is_blocked = recovers_late || stall.is_some_and(|stall| stall.connection().is_none());
-        if is_blocked && self.has_stuck_reconnect() {
-            return Some("a new connection got no reply in time; check that the connect timeout covers the handshake");
-        }
-        if recovers_late {
-            return Some(self.recovery_hint());
-        }
-        if is_late {
-            return Some("the client reacted, but too late; shorten its timeouts, or retry less");
-        }
         if let Some(stall) = stall {
-            return Some(self.stall_hint(stall));
-        }
-        if has_excessive_gap {
-            return Some(self.gap_hint());
+            let is_blocked = is_of_client(stall) && self.has_stuck_reconnect();
+            return Some(if is_blocked { BLOCKING_RECONNECT } else { self.stall_hint(stall) });
         }
         if matches!(self.fault.kind, DrillKind::HungProcess | DrillKind::DeadHost) && self.has_tested_only_connecting()
         {
@@ -83,11 +117,29 @@ impl Evidence<'_> {
 
     /// Whether the client opened a connection under the fault, and then waited too long for any data on it.
     fn has_stuck_reconnect(&self) -> bool {
+        self.stuck_reconnects().next().is_some()
+    }
+
+    /// The same for a wait that also used up the time for the recovery.
+    fn has_reconnect_beyond_recovery_limit(&self) -> bool {
+        let deadline = self.fault.recovery_start() + self.limits.for_recovery();
+        self.stuck_reconnects().any(|connection| first_data(connection) + MARGIN > deadline)
+    }
+
+    fn stuck_reconnects(&self) -> impl Iterator<Item = &Connection> {
         let limit = self.limits.notice.unwrap_or(self.fault.down / 2);
-        self.sockets.connections.iter().any(|connection| {
-            let first_data = connection.receipts.first().copied().unwrap_or(connection.last_seen);
-            connection.first_seen > self.fault.injected && first_data > connection.first_seen + limit
+        self.sockets.connections.iter().filter(move |connection| {
+            connection.first_seen > self.fault.injected && first_data(connection) > connection.first_seen + limit
         })
+    }
+
+    /// Whether the client reported errors after the recovery limit, although the peer had answered it before that.
+    fn fails_despite_replies(&self) -> bool {
+        let since = self.fault.earliest_recovery();
+        let deadline = (self.fault.recovery_start() + self.limits.for_recovery()).saturating_sub(self.pace.stall());
+        let mut received = self.sockets.exchanges(Flow::Received);
+        self.trace.first_error(deadline).is_some()
+            && received.any(|timed| timed.exchange.is_peer && (since..deadline).contains(&timed.after))
     }
 
     fn recovery_hint(&self) -> &'static str {
@@ -98,6 +150,9 @@ impl Evidence<'_> {
         if holds_dead_connection {
             "the client kept a dead connection; close it after a timeout instead of reusing it, or check its HTTP/2 \
              or gRPC pings"
+        } else if self.fails_despite_replies() {
+            "the peer answered again, but the client kept reporting errors; check for state that outlives a failure, \
+             such as a broken connection in a pool"
         } else if self.sockets.peer_contacts(since).is_empty() {
             "the client stopped contacting the peer; check that it reconnects after an error, and how long it backs off"
         } else {
@@ -105,7 +160,7 @@ impl Evidence<'_> {
         }
     }
 
-    /// For a client that noticed the fault and recovered in time, apart from this stall.
+    /// For a client that has met the limits for noticing and recovering, apart from this stall.
     fn stall_hint(&self, stall: &Stall) -> &'static str {
         match stall.subject {
             Stalled::Output => {
@@ -129,24 +184,69 @@ impl Evidence<'_> {
         }
     }
 
-    fn gap_hint(&self) -> &'static str {
+    fn gap_hint(&self, measured: &Measured) -> &'static str {
         let during = self.fault.active..self.fault.ended();
         let mut sent = self.sockets.exchanges(Flow::Sent).filter(|timed| during.contains(&timed.after));
-        if self.is_down_throughout() && !sent.any(|timed| self.is_with_other_server(timed.exchange)) {
+        let is_pinned = self.is_down_throughout() && !sent.any(|timed| self.is_with_other_server(timed.exchange));
+        if is_pinned && measured.hangs() {
+            "the client waited for the peer and tried no other server; check that it has all endpoints, and a timeout \
+             below --max-gap"
+        } else if is_pinned {
             "the client tried no other server; check that it has all endpoints and switches after an error"
         } else {
             "the client was slow to work without the peer; check its timeouts and its backoff between attempts"
         }
     }
 
-    pub(super) fn untested_hint(&self, doubt: Option<Doubt>) -> Option<&'static str> {
+    pub(super) fn untested_hint(&self, doubt: Option<Doubt>) -> Option<String> {
+        if !self.fault.evidence.early_ends.is_empty() {
+            return None;
+        }
+        if doubt == Some(Doubt::NoTraffic)
+            && let Some((pid, name)) = self.affected_bystander()
+        {
+            return Some(format!(
+                "the fault affected {name} (pid {pid}), which drill cannot tie to the client; if the client depends \
+                 on it, use --scope pid:{pid}"
+            ));
+        }
+        Some(self.doubt_hint(doubt).into())
+    }
+
+    /// Another program whose connection the fault has affected, if the client uses neither the peer nor another server.
+    fn affected_bystander(&self) -> Option<&(u32, String)> {
+        let has_hits = self.fault.evidence.packets.is_some_and(|packets| packets != [0, 0].into());
+        if !has_hits || self.sockets.has_contacted_peer() || self.server_instead_of_peer().is_some() {
+            return None;
+        }
+        let (program, _) = self.sockets.bystanders.iter().find(|(_, at)| **at > self.fault.requested)?;
+        Some(program)
+    }
+
+    /// Whether operations succeeded without the peer, and the round without a fault has shown no interval of its use.
+    fn has_unknown_traffic_period(&self) -> bool {
+        self.pace.slow_traffic.is_none()
+            && !self.trace.operations().is_empty()
+            && self.sockets.has_contacted_peer()
+            && (self.pace.has_sparse_traffic || !self.has_used_peer())
+    }
+
+    fn doubt_hint(&self, doubt: Option<Doubt>) -> &'static str {
         let fault = self.fault;
-        fault.evidence.early_ends.is_empty().then_some(match (doubt, fault.kind) {
+        match (doubt, fault.kind) {
             _ if self.sockets.outside_scope.is_some() => "run the drill without --jobs and --scope",
             _ if self.server_instead_of_peer().is_some() => {
                 "make the client use the peer first, or name its server; increase --settle if it uses the peer rarely"
             }
             _ if fault.missed_error.is_some() => "match errors with --error, or this line with --ok if it is a success",
+            (Some(Doubt::NoTraffic | Doubt::NoSource | Doubt::PeerUnused), _) if self.has_unknown_traffic_period() => {
+                "the client does not use the peer for each operation; if it does so at intervals, drill needs a \
+                 --down of more than two intervals, and --request"
+            }
+            (Some(Doubt::NoSource), _) if self.pace.slow_traffic.is_some() => {
+                "the service uses the peer rarely, and moved to no other server on the peer's port; check that it has \
+                 all endpoints, or increase --down"
+            }
             (Some(Doubt::NoSource), _) if !self.trace.operations().is_empty() => {
                 "if a successful reply or run can contain an error, match it with --error"
             }
@@ -160,6 +260,6 @@ impl Evidence<'_> {
             (_, DrillKind::Forgotten) => "if the client connects for each operation, leave forgotten out of --kinds",
             _ if fault.evidence.contacted.is_some() => "check the peer's address and port",
             _ => "check the peer's address and port, and that the client's traffic passes the target (see --inside)",
-        })
+        }
     }
 }

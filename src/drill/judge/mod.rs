@@ -49,6 +49,10 @@ pub(super) struct Pace {
     pub(super) slowest_reply: Duration,
     /// See [`Activity::count_streams`].
     pub(super) streams: usize,
+    /// See [`Activity::has_sparse_traffic`].
+    pub(super) has_sparse_traffic: bool,
+    /// See [`Activity::slow_traffic_period`].
+    pub(super) slow_traffic: Option<Duration>,
     pub(super) settle: Duration,
 }
 
@@ -56,6 +60,11 @@ impl Pace {
     /// A longer gap between successes means that the client has stopped working.
     pub(super) fn stall(self) -> Duration {
         self.period * 3 / 2 + MARGIN * 2
+    }
+
+    /// A longer gap between data from a server means that the client has stopped using it.
+    pub(super) fn traffic_stall(self) -> Duration {
+        Self { period: self.slow_traffic.unwrap_or(self.period), ..self }.stall()
     }
 
     /// The streak that shows the client to be working at `now`. A single success may be luck, or belong to an
@@ -139,7 +148,8 @@ pub(super) fn baseline(trace: &Trace, period: Duration) -> RoundReport {
 
 /// The report of a default round whose fault needs a connection that the client does not have.
 pub(super) fn skipped(kind: DrillKind) -> RoundReport {
-    let hint = Some("the client keeps no connection to the peer between operations, so forgotten cannot affect it");
+    let hint =
+        Some("the client keeps no connection to the peer between operations, so forgotten cannot affect it".into());
     RoundReport { kind: kind.name(), result: RoundResult::Skipped, hint, ..RoundReport::default() }
 }
 

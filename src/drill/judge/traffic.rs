@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::activity::{Connection, TimedExchange};
 use super::{Assume, Evidence, MARGIN};
+use crate::fault::Contact;
 use crate::inject::{Exchange, Flow};
 
 impl Evidence<'_> {
@@ -79,11 +80,41 @@ impl Evidence<'_> {
         self.progress().count() > self.relevant_progress().count()
     }
 
+    /// The servers that can have replaced the peer of a client with [slow traffic](super::Pace::slow_traffic). The
+    /// timing of such traffic does not tie it to a success, so only a move to an unused server like the peer counts.
+    fn new_servers(&self) -> BTreeSet<Contact> {
+        let mut servers = BTreeSet::new();
+        for timed in self.sockets.exchanges(Flow::Received) {
+            if timed.before > self.fault.active && self.is_with_other_server(timed.exchange) {
+                servers.insert(timed.exchange.contact);
+            }
+        }
+        &servers - &self.used_anyway()
+    }
+
+    /// The other endpoints from which a service with [sparse traffic](super::Pace::has_sparse_traffic) read before the
+    /// fault. Its requests never needed the peer, so these cannot have replaced it.
+    fn used_anyway(&self) -> BTreeSet<Contact> {
+        if !self.pace.has_sparse_traffic || !self.sockets.has_contacted_peer() {
+            return BTreeSet::new();
+        }
+        let others = self.before_fault(Flow::Received).filter(|timed| !timed.exchange.is_peer);
+        others.map(|timed| timed.exchange.contact).collect()
+    }
+
     /// The traffic under the fault that can have provided a success.
     pub(super) fn progress_during_fault(&self) -> impl DoubleEndedIterator<Item = &TimedExchange> {
         let fault = self.fault;
+        let only_servers = self.pace.slow_traffic.map(|_| self.new_servers());
+        let used_anyway = self.used_anyway();
         self.relevant_progress().filter(move |timed| {
-            let can_serve = !timed.exchange.is_peer || fault.kind.leaves_peer_usable();
+            let can_serve = if timed.exchange.is_peer {
+                fault.kind.leaves_peer_usable()
+            } else if let Some(servers) = &only_servers {
+                servers.contains(&timed.exchange.contact)
+            } else {
+                !used_anyway.contains(&timed.exchange.contact)
+            };
             can_serve && timed.before > fault.active && timed.after < fault.ended()
         })
     }
@@ -91,7 +122,7 @@ impl Evidence<'_> {
     /// The exchange that provided the client's last success under the fault.
     pub(super) fn source_during_fault(&self) -> Option<Exchange> {
         let last_success = self.trace.successes().rfind(|at| *at < self.fault.ended())?;
-        let since = last_success.saturating_sub(self.pace.stall() + MARGIN);
+        let since = last_success.saturating_sub(self.pace.traffic_stall() + MARGIN);
         let latest = self.progress_during_fault().next_back()?;
         (latest.before > since).then_some(latest.exchange)
     }
@@ -129,6 +160,7 @@ impl Evidence<'_> {
         let since = self.fault.end.saturating_sub(self.pace.settle + self.pace.stall() * 2).max(start);
         let mut recent = self.relevant_progress().map(|timed| timed.before).filter(|at| *at > since);
         let is_lasting = recent.next().zip(recent.next_back()).is_some_and(|(a, b)| b >= a + self.pace.settle / 2);
+        let is_lasting = is_lasting || self.has_slow_traffic_with_new_server(start);
         let first =
             self.relevant_progress().find(|timed| timed.before > start && (timed.exchange.is_peer || is_lasting))?;
         let earliest = first.after.max(start);
@@ -136,6 +168,16 @@ impl Evidence<'_> {
             Assume::Best => earliest,
             Assume::Worst => earliest + self.trace.pauses.paused(earliest, first.before),
         })
+    }
+
+    /// Whether a client with slow traffic has used a new server after `start`, and as recently as its pace allows.
+    fn has_slow_traffic_with_new_server(&self, start: Duration) -> bool {
+        if self.pace.slow_traffic.is_none() {
+            return false;
+        }
+        let since = self.fault.end.saturating_sub(self.pace.traffic_stall()).max(start);
+        let servers = self.new_servers();
+        self.progress().any(|timed| timed.before > since && servers.contains(&timed.exchange.contact))
     }
 
     /// Whether the client connects for each operation, and had no connection when the fault began.

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::Evidence;
 use super::activity::{Activity, Connection, Span, Transfer};
+use super::{Evidence, Pace, Trace};
 use crate::inject::Flow;
 
 /// The most that the reader of a stream writes for each message. An HTTP/2 client answers data with a window update and a
@@ -33,11 +33,56 @@ fn count_unrequested(transfers: &[Transfer]) -> u64 {
     messages.saturating_sub(segments_sent)
 }
 
+fn longest_interval(times: &[Duration], trace: &Trace) -> Duration {
+    times.windows(2).map(|pair| trace.pauses.unpaused(pair[0], pair[1])).max().unwrap_or_default()
+}
+
 impl Activity {
     /// The open connections whose traffic after `since` shows a stream.
     pub(in crate::drill) fn count_streams(&self, since: Duration) -> usize {
         let now = self.last_sample();
         self.connections_used_since(since).filter(|connection| is_stream(connection.transfers(since, now))).count()
+    }
+
+    /// The samples after `since` that show data from the peer, or from a server on one of `server_ports`.
+    pub(in crate::drill) fn server_receipts(&self, server_ports: &BTreeSet<u16>, since: Duration) -> Vec<Duration> {
+        let mut receipts = Vec::new();
+        for timed in self.exchanges(Flow::Received) {
+            let is_server = timed.exchange.is_peer || server_ports.contains(&timed.exchange.contact.endpoint.port());
+            if is_server && timed.after >= since {
+                receipts.push(timed.before);
+            }
+        }
+        receipts
+    }
+
+    /// Whether a service kept succeeding after `since` without any of these `receipts` from its servers. An example is
+    /// a database whose supervisor renews a lease.
+    pub(in crate::drill) fn has_sparse_traffic(
+        &self,
+        receipts: &[Duration],
+        since: Duration,
+        trace: &Trace,
+        pace: Pace,
+    ) -> bool {
+        let times = [&[since], receipts, &[self.last_sample()]].concat();
+        longest_interval(&times, trace) > pace.stall()
+    }
+
+    /// The longest interval of such traffic, if it has repeated. In a whole namespace, traffic that is unrelated to the
+    /// requests may be that of any program, so it has no period.
+    pub(in crate::drill) fn slow_traffic_period(
+        &self,
+        receipts: &[Duration],
+        trace: &Trace,
+        pace: Pace,
+    ) -> Option<Duration> {
+        let longest = longest_interval(receipts, trace);
+        (longest > pace.stall() && !self.has_whole_namespace).then_some(longest)
+    }
+
+    pub(in crate::drill) fn has_received_from_peer(&self, since: Duration) -> bool {
+        self.exchanges(Flow::Received).any(|timed| timed.exchange.is_peer && timed.after >= since)
     }
 }
 

@@ -36,7 +36,6 @@ impl<'a> Findings<'a> {
         !self.during.is_empty() || !self.until_heal.is_empty()
     }
 
-    /// The stall that the hint is about.
     fn first(&self) -> Option<&Stall<'a>> {
         self.during.first().or(self.until_heal.first()).or(self.after.first())
     }
@@ -66,10 +65,15 @@ impl<'a> Evidence<'a> {
         let is_unaffected =
             measured.works_without_error() && findings.first().is_none() && self.fault.kind != DrillKind::Slow;
         let source = if is_unaffected { self.source_during_fault() } else { None };
+        let hint = if failures.is_empty() {
+            self.passed_hint(&measured, findings.first())
+        } else {
+            Some(self.failed_hint(&measured, &findings.during, &findings.after))
+        };
         RoundReport {
             result: if failures.is_empty() { RoundResult::Passed } else { RoundResult::Failed },
             reasons: failures,
-            hint: self.hint(&measured, findings.first()),
+            hint: hint.map(str::to_owned),
             down_throughout: self.is_down_throughout(),
             partly_down: self.is_partly_down(),
             hung: measured.hangs() || findings.has_hang(),
@@ -86,14 +90,18 @@ impl<'a> Evidence<'a> {
         self.trace.since(self.fault.requested).iter().find(|event| matches!(event.observed, Observed::Exit(_)))
     }
 
+    /// `after` are the overdue stalls after the fault.
+    pub(super) fn is_recovery_judged(&self, after: &[Stall]) -> bool {
+        !self.is_excused_by_late_heal() || after.iter().any(|stall| self.is_beyond_healing(stall))
+    }
+
     fn failures(&self, measured: &Measured, findings: &Findings) -> Vec<String> {
         let was_healed_in_time = !self.is_excused_by_late_heal();
-        let is_recovery_judged = was_healed_in_time || findings.after.iter().any(|stall| self.is_beyond_healing(stall));
 
         let mut failures = Vec::new();
         let mut overdue = findings.during.clone();
         failures.extend(self.late_notice(measured, self.describe_without_own_limit(&findings.during)));
-        if is_recovery_judged {
+        if self.is_recovery_judged(&findings.after) {
             failures.extend(self.late_recovery(measured, self.describe_without_own_limit(&findings.after)));
             overdue.extend(&findings.after);
         }

@@ -28,19 +28,27 @@ impl Execution<'_> {
     /// Observes the working client for `length`, in which a command must have time to exit.
     pub(super) fn without_fault(&mut self, length: Duration) -> Result<(Baseline, RoundReport)> {
         let Drill { down, settle, limits: Limits { timeout, .. }, .. } = *self.drill;
-        let unknown = Pace { period: timeout, slowest_reply: Duration::ZERO, streams: 0, settle };
+        let unknown = Pace {
+            period: timeout,
+            slowest_reply: Duration::ZERO,
+            streams: 0,
+            has_sparse_traffic: false,
+            slow_traffic: None,
+            settle,
+        };
         let has_exited = |log: &Log| log.last_exit.is_some();
         let Some(warm) = self.wait_for_first_streak(unknown)? else {
             return Err(self.not_working("does not work without a fault"));
         };
+        let followed_since = self.follow_service(unknown, warm)?;
         let warm = warm.last;
         self.phase("observing the client");
         let is_done = |log: &Log, now| {
             // An exit replaces the trace by one success, so there must be a streak again.
             log.trace
                 .successes()
-                .rfind(|at| *at <= now)
-                .is_some_and(|last| log.trace.pauses.unpaused(warm, last) >= length)
+                .rfind(|at| (followed_since..=now).contains(at))
+                .is_some_and(|last| log.trace.pauses.unpaused(followed_since, last) >= length)
                 && unknown.steady_streak(&log.trace, warm, now, Assume::Best).is_some()
         };
         let has_error = |log: &Log, now| now >= warm + length && log.trace.first_error(warm).is_some();
@@ -72,19 +80,39 @@ impl Execution<'_> {
             text(period)
         );
         let streams = log.sockets.count_streams(warm);
-        let request_interval = match log.trace.usual_operation(warm) {
-            Some(usual) if self.drill.service.as_ref().is_some_and(|service| service.is_paced) => {
-                (usual * 5 / 4).min(down / 2)
-            }
-            _ => Duration::ZERO,
-        };
-        let pace =
-            Pace { period: period.max(request_interval), slowest_reply: log.sockets.slowest_reply(), streams, settle };
+        let request_interval = self.request_interval(&log, warm);
+        let slowest_reply = log.sockets.slowest_reply();
+        let mut pace = Pace { period: period.max(request_interval), slowest_reply, streams, ..unknown };
+        if self.drill.service.is_some() {
+            let receipts = log.sockets.server_receipts(&self.server_ports, followed_since);
+            pace.has_sparse_traffic = log.sockets.has_sparse_traffic(&receipts, followed_since, &log.trace, pace);
+            pace.slow_traffic = log.sockets.slow_traffic_period(&receipts, &log.trace, pace);
+        }
         let has_redirects = log.last_redirect >= Some(warm);
         Ok((
             Baseline { judge: log.judge.unwrap_or(Judge::Lines), pace, has_redirects, request_interval },
             judge::baseline(&log.trace, period),
         ))
+    }
+
+    /// See [`Baseline::request_interval`].
+    fn request_interval(&self, log: &Log, since: Duration) -> Duration {
+        if !self.drill.service.as_ref().is_some_and(|service| service.is_paced) {
+            return Duration::ZERO;
+        }
+        let usual = log.trace.usual_operation(since).unwrap_or_default();
+        (usual * 5 / 4).min(self.drill.down / 2)
+    }
+
+    /// Observes the programs behind a service's requests as the later rounds will. Returns the time after which the
+    /// samples show only new traffic.
+    fn follow_service(&mut self, unknown: Pace, warm: Streak) -> Result<Duration> {
+        if self.drill.service.is_none() || self.drill.request.scope.is_some() || self.drill.etcd.is_some() {
+            return Ok(warm.last);
+        }
+        let period = self.client.log().trace.longest_gap(warm.first, warm.last, Assume::Best);
+        let since = self.follow_to_peer(Pace { period, ..unknown }, Some(warm.last))?;
+        Ok(since.unwrap_or(self.client.now()))
     }
 
     /// Returns `None` if the client exits with an error, or does not work within `--timeout`.

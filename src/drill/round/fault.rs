@@ -118,7 +118,7 @@ impl Execution<'_> {
         }
         let (reasons, hint) = (
             vec![format!("{error:#}")],
-            Some("an earlier round may have damaged it; restart it, and select this round with --kinds"),
+            Some("an earlier round may have damaged it; restart it, and select this round with --kinds".into()),
         );
         Ok(RoundReport { kind: kind.name(), result: RoundResult::Untested, reasons, hint, ..RoundReport::default() })
     }
@@ -275,7 +275,7 @@ impl Execution<'_> {
 fn is_settled(evidence: Evidence) -> bool {
     let Evidence { trace, fault, pace, limits, assume, .. } = evidence;
     let since = fault.earliest_recovery();
-    let timeout = limits.timeout.max(limits.for_recovery());
+    let timeout = limits.timeout.max(limits.for_recovery()) + pace.slow_traffic.unwrap_or_default();
     match evidence.recovery_streak() {
         Some(_) => trace.pauses.unpaused(since, fault.end) > timeout || !evidence.awaits_traffic(),
         None => is_overdue(trace, pace, since, timeout, fault.end, assume),

@@ -32,7 +32,7 @@ impl Round<'_> {
             kind: self.kind.map(DrillKind::name).unwrap_or_default(),
             result: RoundResult::Untested,
             reasons: vec![format!("a role moved to another node before the fault, {MAX_ATTEMPTS} times in a row")],
-            hint: Some("wait until the cluster keeps its leader, or name a node"),
+            hint: Some("wait until the cluster keeps its leader, or name a node".into()),
             ..RoundReport::default()
         })
     }

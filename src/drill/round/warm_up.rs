@@ -29,6 +29,10 @@ impl Execution<'_> {
         if self.drill.request.scope.is_none() {
             since = self.follow_to_peer(pace, since)?;
         }
+        self.wait_for_slow_traffic(pace, since)?;
+        if !self.client.log().sockets.has_contacted_peer() {
+            self.client.unfollow()?;
+        }
         let are_restarts_futile = lock(&self.shared.unused_peers).contains(&self.drill.peers());
         if self.drill.command.is_some() && !are_restarts_futile {
             since = self.restart_until_peer_is_used(pace, since)?;
@@ -59,7 +63,7 @@ impl Execution<'_> {
     }
 
     /// Extends the client by local programs until one of them contacts the peer.
-    fn follow_to_peer(&mut self, pace: Pace, mut since: Option<Duration>) -> Result<Option<Duration>> {
+    pub(super) fn follow_to_peer(&mut self, pace: Pace, mut since: Option<Duration>) -> Result<Option<Duration>> {
         for _ in 0..MAX_HOPS {
             if since.is_none() || self.client.log().sockets.has_contacted_peer() {
                 break;
@@ -72,10 +76,19 @@ impl Execution<'_> {
             self.phase(&format!("looking for the peer's traffic in {}", names.join(", ")));
             since = self.wait_for_peer_traffic(pace, self.client.now())?;
         }
-        if !self.client.log().sockets.has_contacted_peer() {
-            self.client.unfollow()?;
-        }
         Ok(since)
+    }
+
+    /// Waits for the next reply of the peer to a service that uses it much less often than it gets requests.
+    fn wait_for_slow_traffic(&mut self, pace: Pace, since: Option<Duration>) -> Result<()> {
+        let Some(since) = since else { return Ok(()) };
+        if pace.slow_traffic.is_none() {
+            return Ok(());
+        }
+        self.phase("waiting for the service to use the peer");
+        self.wait(|log, now| {
+            log.sockets.has_received_from_peer(since) || log.trace.pauses.unpaused(since, now) > pace.traffic_stall()
+        })
     }
 
     fn restart_until_peer_is_used(&mut self, pace: Pace, mut since: Option<Duration>) -> Result<Option<Duration>> {
@@ -84,6 +97,7 @@ impl Execution<'_> {
             self.phase(&format!("the client uses {other} instead of the peer; attempt {start} of {MAX_STARTS}"));
             self.client.end()?;
             since = self.wait_for_peer_traffic(pace, self.client.now())?;
+            self.wait_for_slow_traffic(pace, since)?;
         }
         if since.is_some_and(|since| self.only_other_contact(since).is_some()) {
             lock(&self.shared.unused_peers).insert(self.drill.peers());

@@ -3,6 +3,7 @@
 //! The kernel's list of sockets shows the state of each open connection. `counters` adds the connections that are too
 //! short to be listed, and `processes` knows whose sockets count.
 
+mod bystanders;
 mod counters;
 mod departures;
 mod namespace;
@@ -15,6 +16,7 @@ use std::net::SocketAddr;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
+use self::bystanders::Bystanders;
 use self::counters::Counters;
 use self::namespace::Namespace;
 use self::peers::Peers;
@@ -44,6 +46,11 @@ pub(crate) struct Sample {
     pub(crate) outside_scope: Option<String>,
     /// The lowest TCP port on which the client listens.
     pub(crate) listening_port: Option<u16>,
+    /// Whether all processes of a namespace count as the client.
+    pub(crate) has_whole_namespace: bool,
+    /// The IDs and names of other programs that have used or lost a connection with the peers. They are known only
+    /// after [`ClientObserver::follow`] has found nothing more.
+    pub(crate) bystanders: Vec<(u32, String)>,
 }
 
 /// Traffic with one endpoint.
@@ -80,6 +87,7 @@ pub(crate) struct ClientObserver {
     contacted: BTreeSet<SocketAddr>,
     /// Endpoints that forward to an observed namespace, such as published ports.
     forwarded: BTreeSet<SocketAddr>,
+    bystanders: Bystanders,
     blind_spot: Option<String>,
 }
 
@@ -94,6 +102,7 @@ impl ClientObserver {
             namespaces: namespaces.into_iter().map(|(label, ns)| Namespace::new(Some(label), ns)).collect(),
             contacted: BTreeSet::new(),
             forwarded: BTreeSet::new(),
+            bystanders: Bystanders::default(),
             blind_spot: None,
         };
         observer.replace_counters();
@@ -138,6 +147,8 @@ impl ClientObserver {
         }
         if !names.is_empty() {
             self.replace_counters();
+        } else if let Some(target) = self.namespaces.iter().rfind(|one| one.label.is_some()) {
+            self.bystanders = Bystanders::find(&Snapshot::of(&target.ns), &self.peers, &self.processes.sockets())?;
         }
         Ok(names)
     }
@@ -199,6 +210,7 @@ impl ClientObserver {
         let (listed, owners) = (listed.collect::<Result<Vec<_>>>()?, self.processes.sockets());
         let (mut flows, mut connections, mut own_endpoints) = (BTreeSet::new(), Vec::new(), self.forwarded.clone());
         let mut listening_ports = BTreeSet::new();
+        let bystanders = self.bystanders.update(listed.iter().flatten());
         for (namespace, listed) in self.namespaces.iter_mut().zip(listed) {
             let served = namespace.served(&owners)?;
             listening_ports.extend(served.iter().map(SocketAddr::port));
@@ -229,6 +241,8 @@ impl ClientObserver {
             blind_spot: self.blind_spot.clone().or_else(|| self.processes.first_departure()),
             outside_scope: self.processes.outside_scope(),
             listening_port: listening_ports.first().copied(),
+            has_whole_namespace: self.namespaces.iter().any(|one| one.is_whole),
+            bystanders,
             connections,
         })
     }

@@ -410,6 +410,27 @@ def proxy(hosts, _timeout):
     serve_http(handle)
 
 
+def lease(hosts, _timeout):
+    """Patroni: renews a lease once a second, and moves to the next server after an error."""
+    for host in itertools.cycle(hosts):
+        with contextlib.suppress(OSError), connect(host, SHORT) as connection:
+            while True:
+                query(connection)
+                time.sleep(1)
+        time.sleep(0.05)
+
+
+def standalone(_hosts, _timeout):
+    """PostgreSQL under Patroni: answers without a server."""
+    serve_http(lambda _path: (200, "row"))
+
+
+def leaseholder(hosts, timeout):
+    """Both in one process."""
+    in_background(lease, hosts, timeout)
+    standalone(hosts, timeout)
+
+
 parser = argparse.ArgumentParser()
 parser.add_argument("name")
 parser.add_argument("hosts")

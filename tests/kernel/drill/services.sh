@@ -78,3 +78,28 @@ test_a_proxy_behind_curl_fails_over() {
   drill 0 --down 4s --notice-within 4s --kinds dead-process,dead-host -- curl -sSf -m 30 localhost:8000
   each_fault '.failover_to == "10.0.0.2:7000" and .errors == 0'
 }
+
+# tier: slow
+test_a_service_that_uses_its_server_rarely_fails_over_but_not_through_a_bystander() {
+  options='--down 3s --every 50ms --kinds dead-process --request http://localhost:8000'
+  stand-in leaseholder 10.0.0.1,10.0.0.2 &
+  eventually curl -sf localhost:8000
+  drill 0 $options
+  each_fault '.failover_to == "10.0.0.2:7000"'
+  kill $!
+  wait $! || true
+
+  stand-in standalone - &
+  eventually curl -sf localhost:8000
+  stand-in lease 10.0.0.1,10.0.0.2 &
+  drill 3 $options
+  each_fault ".result == \"untested\" and (.hint | test(\"python3 .* --scope pid:$!$\"))"
+}
+
+# At five starts a second, the runs would queue for the lock and exceed every limit.
+# tier: slow
+test_a_slow_request_command_does_not_pile_up() {
+  drill 0 --down 5s --notice-within 5s --recover-within 5s --kinds dead-process \
+    --request 'flock /tmp/cpu sleep .5; curl -fs localhost:8000/orders' -- stand-in web 10.0.0.1 --timeout 0.7
+  each_fault '.result == "passed" and (.hung | not) and .errors > 0'
+}

@@ -1,5 +1,7 @@
 //! Renders the result of `drill --etcd`. It is plain ASCII in fixed columns, so that it also reads well in a CI log.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 
 use super::report::{indented, result, sections};
@@ -25,6 +27,7 @@ impl EtcdSummary {
         let legend = format!("\n. works   x fails or waits   | the failure begins or ends   (limit: {limit:?})\n");
         let mut parts = vec![self.heading(baseline) + &table::text(&table) + &legend];
         parts.extend(sections(rounds, details));
+        parts.extend(idle_advice(rounds));
         parts.extend(omission_advice(rounds));
         parts
     }
@@ -80,8 +83,21 @@ fn details(round: &RoundReport) -> String {
     if let Some(error) = round.first_error.as_ref().filter(|error| !lines.iter().any(|line| line.contains(*error))) {
         lines.push(format!("first error: {error}"));
     }
-    lines.extend(round.hint.map(|hint| format!("hint: {hint}")));
+    lines.extend(round.hint.as_ref().map(|hint| format!("hint: {hint}")));
     indented(lines)
+}
+
+/// Nothing tells a watch without events from an unused connection.
+fn idle_advice(rounds: &[&RoundReport]) -> Option<String> {
+    let passed = rounds.iter().filter(|round| round.result == RoundResult::Passed);
+    let members: BTreeSet<_> =
+        passed.filter_map(|round| round.etcd.as_ref()).flat_map(|etcd| &etcd.idle_members).collect();
+    if members.is_empty() {
+        return None;
+    }
+    let members = members.into_iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+    let advice = "if one of them is a watch, make --request write to its key".into();
+    Some(format!("not tested: idle connections to {}\n{}", line(&members), indented(vec![advice])))
 }
 
 /// How to leave out the rounds that drill cannot apply to this cluster.

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::{EtcdHistory, Problem};
-use crate::drill::judge::Evidence;
 use crate::drill::judge::measured::Measured;
 use crate::drill::judge::overdue::describe;
-use crate::drill::judge::stalls::Stall;
+use crate::drill::judge::stalls::{Stall, Stalled};
 use crate::drill::judge::verdict::Findings;
+use crate::drill::judge::{Evidence, MARGIN};
 use crate::drill::spec::{Action, Demand};
 use crate::fault::time::text;
 use crate::inject::Flow;
@@ -50,11 +50,20 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    /// The connections that are still stalled after half of the limit. One of them may explain a gap.
+    /// The connections that were in use before the fault, and have stayed open and silent for half of the limit. One of
+    /// them may explain a failure, even if it carries both a watch and requests and so shows no stall.
     pub(super) fn suspect_stalls(&self) -> Vec<Stall<'a>> {
         let half = self.limits.notice.unwrap_or(Duration::MAX) / 2;
-        let mut stalls = self.stalls_during_fault();
-        stalls.retain(|stall| stall.is_open && stall.connection().is_some() && stall.length() > half);
+        let end = self.fault.ended();
+        let mut stalls = Vec::new();
+        for connection in &self.sockets.connections {
+            let Some(&last_receipt) = connection.receipts.iter().rfind(|at| **at < end) else { continue };
+            let from = last_receipt.max(self.fault.injected);
+            let is_open = connection.last_established + MARGIN >= end;
+            if is_open && last_receipt > self.fault.working_since && end > from + half {
+                stalls.push(Stall { subject: Stalled::Connection(connection), from, until: end, is_open });
+            }
+        }
         stalls
     }
 

@@ -24,6 +24,7 @@ use crate::drill::spec::{Demand, EtcdPlan, Victims};
 use crate::inject::{Flow, Verdict};
 use crate::record::{EtcdRound, EvidenceKind, RoundReport, RoundResult};
 
+const MISSED: &str = "the service did not meet the failure";
 const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits \
                               until the service shows it; or accept answers from a cache with --allow-offline";
 
@@ -58,16 +59,21 @@ struct Problem {
     result: RoundResult,
     summary: String,
     reasons: Vec<String>,
-    hint: Option<&'static str>,
+    hint: Option<String>,
 }
 
 impl Problem {
     fn failed(summary: impl Into<String>, reasons: Vec<String>, hint: &'static str) -> Self {
-        Self { result: RoundResult::Failed, summary: summary.into(), reasons, hint: Some(hint) }
+        Self { result: RoundResult::Failed, summary: summary.into(), reasons, hint: Some(hint.into()) }
     }
 
     fn untested(summary: &str, reason: String, hint: Option<&'static str>) -> Self {
-        Self { result: RoundResult::Untested, summary: summary.into(), reasons: vec![reason], hint }
+        Self {
+            result: RoundResult::Untested,
+            summary: summary.into(),
+            reasons: vec![reason],
+            hint: hint.map(Into::into),
+        }
     }
 }
 
@@ -96,6 +102,9 @@ impl Evidence<'_> {
         let Some(problem) = self.problem(etcd, &measured, &findings) else {
             report.stuck.clear();
             report.moved_to = self.data_from_healthy().next_back().map(|timed| timed.exchange.contact.endpoint);
+            if self.has_kept_idle_connection(etcd) {
+                details.idle_members.extend_from_slice(&details.members);
+            }
             details.failover_ms = self.failover_time(etcd).map(ms);
             details.summary = summary_of_pass(&report, &details);
             return RoundReport { etcd: Some(details), ..report };
@@ -105,9 +114,10 @@ impl Evidence<'_> {
             report.recovery_ms = None;
             report.recovery_successes = None;
         }
+        details.was_missed = problem.summary == MISSED;
         details.summary = problem.summary;
         details.failed_check = etcd.failed_check.as_ref().map(|check| check.option);
-        details.was_missed = problem.result == RoundResult::Untested && self.is_missed(etcd, &measured);
+
         RoundReport {
             result: problem.result,
             reasons: problem.reasons,
@@ -156,7 +166,7 @@ impl Evidence<'_> {
         }
         if self.is_missed(etcd, measured) {
             let reason = format!("the service did not use {} during the failure", etcd.victims());
-            return Some(Problem::untested("the service did not meet the failure", reason, Some(WRITE_AND_WAIT)));
+            return Some(Problem::untested(MISSED, reason, Some(WRITE_AND_WAIT)));
         }
         None
     }
@@ -176,7 +186,8 @@ impl Evidence<'_> {
             let mut connections = self.sockets.connections.iter();
             return connections.any(|one| one.first_seen <= fault.injected && one.last_established >= fault.requested);
         }
-        measured.has_error_during_fault || measured.silence > self.pace.stall() || !self.suspect_stalls().is_empty()
+        let is_stuck = !self.limits_during_fault().overdue(&self.stalls_during_fault()).is_empty();
+        measured.has_error_during_fault || measured.silence > self.pace.stall() || is_stuck
     }
 
     /// The data that can have provided a success under the fault.
@@ -201,6 +212,14 @@ impl Evidence<'_> {
         let time = if unserved.is_some() { format!(" for more than {limit:?}") } else { String::new() };
         let reason = format!("the service kept answering, but received no data from a healthy member{time}");
         Some(Problem::untested("answered only from its cache", reason, Some(WRITE_AND_WAIT)))
+    }
+
+    /// Whether the service has held a connection to its failed member throughout. That may be a watch without events.
+    fn has_kept_idle_connection(&self, etcd: &EtcdHistory) -> bool {
+        let fault = self.fault;
+        let mut connections = self.sockets.connections.iter();
+        etcd.plan.demand == Demand::Failover
+            && connections.any(|one| one.first_seen <= fault.injected && one.last_established >= fault.ended())
     }
 
     /// From the injection until the last sign of trouble, or until a healthy member first sent data.

@@ -17,6 +17,9 @@ const QUIET: Duration = Duration::from_secs(5);
 /// A service that fails a third of its requests at random has this many successes in a row in under 1% of all tries.
 const QUIET_SUCCESSES: u64 = 12;
 
+/// With a slow request, `--settle` alone would accept a service that fails every third one.
+const RECOVERY_SUCCESSES: u64 = 5;
+
 impl Evidence<'_> {
     /// Whether the round has failed, whatever happens after the heal.
     pub(in crate::drill) fn has_service_failed(&self) -> bool {
@@ -73,18 +76,22 @@ impl Evidence<'_> {
             return waited > limit + self.fault.down * 2;
         }
 
-        let worst = self.assuming(Assume::Worst);
+        let start = self.fault.recovery_start();
+        let streak = self.trace.streak(start, self.fault.end, self.pace.stall(), self.assume);
+        let successes = streak.map_or(0, |streak| self.trace.count_successes(streak.first));
+        let is_steady = self.recovery_streak().is_some() && successes >= RECOVERY_SUCCESSES;
         let is_watch_awaited = etcd.is_watch_missing && etcd.plan.demand == Demand::Nothing;
-        if Measured::new(&worst).recovery.is_some() && !is_watch_awaited && !self.is_recovery_undecided() {
+        let has_recovered = is_steady && Measured::new(&self.assuming(Assume::Worst)).recovery.is_some();
+        if has_recovered && !is_watch_awaited && !self.is_recovery_undecided() {
             return true;
         }
         if !Findings::of(self).after.is_empty() {
             return true;
         }
+
         // A streak that has begun in time may still become steady, and a connection may have a longer limit.
-        let streak = self.trace.streak(self.fault.recovery_start(), self.fault.end, self.pace.stall(), self.assume);
-        let may_become_steady = streak.is_some_and(|streak| self.since_recovery_start(streak.first) <= limit)
-            && self.recovery_streak().is_none();
+        let may_become_steady =
+            !is_steady && streak.is_some_and(|streak| self.since_recovery_start(streak.first) <= limit);
         let longest_limit = limit.max(self.limits.stuck.unwrap_or_default());
         let is_stall_undecided = self.is_recovery_undecided() && waited <= longest_limit + limit;
         waited > limit && !may_become_steady && !is_stall_undecided

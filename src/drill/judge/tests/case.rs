@@ -56,6 +56,10 @@ pub(super) struct Case {
     pub(super) outside_scope: Option<String>,
     pub(super) fault: FaultHistory,
     pub(super) period: u64,
+    pub(super) has_sparse_traffic: bool,
+    pub(super) slow_traffic: Option<u64>,
+    /// When another program writes to the peer.
+    pub(super) bystander: Option<u64>,
     pub(super) limits: Limits,
 }
 
@@ -92,6 +96,9 @@ impl Case {
             outside_scope: None,
             fault,
             period: 100,
+            has_sparse_traffic: false,
+            slow_traffic: None,
+            bystander: None,
             limits,
         }
     }
@@ -199,8 +206,19 @@ impl Case {
         trace
     }
 
+    pub(super) fn pace(&self) -> Pace {
+        Pace {
+            period: ms(self.period),
+            slowest_reply: Duration::ZERO,
+            streams: 0,
+            has_sparse_traffic: self.has_sparse_traffic,
+            slow_traffic: self.slow_traffic.map(ms),
+            settle: ms(1000),
+        }
+    }
+
     fn evidence<'a>(&'a self, trace: &'a Trace, sockets: &'a Activity) -> Evidence<'a> {
-        let pace = Pace { period: ms(self.period), slowest_reply: Duration::ZERO, streams: 0, settle: ms(1000) };
+        let pace = self.pace();
         Evidence { trace, sockets, fault: &self.fault, pace, limits: self.limits, assume: Assume::Best }
     }
 
@@ -223,6 +241,15 @@ impl Case {
         self.evidence(&trace, &sockets).is_fault_over()
     }
 
+    pub(super) fn would_heal_service_at(mut self, now: u64) -> bool {
+        self.fault = FaultHistory { healed: None, heal_completed: None, end: ms(now), ..self.fault };
+        self.events.retain(|(at, _)| *at <= now);
+        self.exchanges.retain(|(at, _)| *at <= now);
+        let trace = self.trace();
+        let sockets = self.sockets();
+        self.evidence(&trace, &sockets).may_heal_service()
+    }
+
     pub(super) fn relies_on_tcp_to_notice(mut self) -> bool {
         let trace = self.trace();
         let sockets = self.sockets();
@@ -238,7 +265,11 @@ impl Case {
                 (1..).zip(&self.connections).filter_map(|(port, steps)| state(port, steps, now)).collect();
             let blind_spot = self.blind_spot.clone();
             let outside_scope = self.outside_scope.clone();
-            activity.add(ms(now), Sample { exchanges, connections, blind_spot, outside_scope, listening_port: None });
+            let mut sample = Sample { exchanges, connections, blind_spot, outside_scope, ..Sample::default() };
+            if self.bystander == Some(now) {
+                sample.bystanders.push((9, "patroni".into()));
+            }
+            activity.add(ms(now), sample);
         }
         activity
     }
@@ -317,7 +348,7 @@ pub(super) fn steadily(step: Tcp) -> Vec<(u64, Tcp)> {
 
 #[track_caller]
 pub(super) fn assert_hint(report: &RoundReport, hint: &str) {
-    assert!(report.hint.is_some_and(|text| text.contains(hint)), "{report:#?}");
+    assert!(report.hint.as_ref().is_some_and(|text| text.contains(hint)), "{report:#?}");
 }
 
 #[track_caller]

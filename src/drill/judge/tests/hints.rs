@@ -1,9 +1,11 @@
 //! A hint follows from what the client was seen to do.
 
 use super::case::Tcp::{Both, Close, Connect, Reply, Request, Write};
-use super::case::{Case, END, HTTP2_EVENT, PEER, assert_hint, steadily};
+use super::case::{Case, END, HTTP2_EVENT, PEER, assert_fails, assert_hint, ms, steadily};
+use crate::drill::judge::Observed;
 use crate::drill::spec::DrillKind::{DeadHost, DeadProcess, Forgotten, HungProcess, PowerCycle};
-use crate::inject::Flow::Sent;
+use crate::inject::Flow::{Received, Sent};
+use crate::record::RoundResult::Passed;
 
 #[test]
 fn a_hang_is_explained_by_what_the_client_did_meanwhile() {
@@ -32,4 +34,52 @@ fn a_missing_recovery_is_explained_by_the_clients_connections() {
     assert_hint(&failing(PowerCycle).connection(&[(4000, Connect), (4010, Request)]).judge(), "covers the handshake");
     assert_hint(&failing(DeadHost).judge(), "stopped contacting the peer");
     assert_hint(&failing(DeadHost).flow(Sent, PEER, 3000..END).judge(), "slow to use the peer again");
+}
+
+/// A client that reconnects without a word until the heal, which no limit forbids.
+fn retrying() -> Case {
+    Case::requesting(DeadHost).connection(&[(2100, Connect), (4000, Close)]).with(|case| case.limits.notice = None)
+}
+
+#[test]
+fn a_failed_round_explains_its_limit_and_not_an_allowed_hang() {
+    let answers_500 = || retrying().errors(12_100..END);
+    let recovered = || retrying().ok(12_100..END);
+    let stuck = [steadily(Both), vec![(2100, Write), (12_100, Reply)]].concat();
+    let slow_reconnect = [(4000, Connect), (12_050, Both)];
+    let exit = |case: &mut Case| case.events.push((12_050, Observed::Exit("exited with code 1".into())));
+    let rows = [
+        (answers_500(), "did not recover", "stopped contacting the peer"),
+        (answers_500().flow(Received, PEER, 12_100..END), "did not recover", "kept reporting errors"),
+        (answers_500().connection(&slow_reconnect), "did not recover", "stopped contacting the peer"),
+        (answers_500().connection(&[(4000, Connect), (4010, Request)]), "did not recover", "covers the handshake"),
+        (retrying().ok(18_000..END), "--recover-within", "slow to use the peer again"),
+        (recovered().operation(2100, Some(12_100)).operation(12_500, None), "not fully recover", "operations hung"),
+        (recovered().with(|case| case.limits.gap = Some(ms(3000))), "--max-gap", "a timeout below --max-gap"),
+        (
+            recovered().connection(&stuck).with(|case| case.limits.stuck = Some(ms(3000))),
+            "--stuck-within",
+            "this connection kept waiting",
+        ),
+        (recovered().with(exit), "the client exited", "exited instead of reconnecting"),
+        (recovered().with(|case| case.limits.notice = Some(ms(5000))), "--notice-within", "kept retrying"),
+    ];
+    for (case, reason, hint) in rows {
+        let report = case.judge();
+        assert_fails(&report, reason);
+        assert_hint(&report, hint);
+    }
+
+    let allowed = recovered().judge();
+    assert_eq!(allowed.result, Passed);
+    assert_hint(&allowed, "kept retrying");
+}
+
+#[test]
+fn a_connection_that_may_wait_until_the_heal_does_not_explain_another_limit() {
+    let stuck = [steadily(Both), vec![(2100, Write), (12_100, Reply)]].concat();
+    let failing = || retrying().connection(&stuck).errors(3000..12_000).ok(12_100..END);
+    assert_hint(&failing().with(|case| case.limits.gap = Some(ms(3000))).judge(), "tried no other server");
+    let exit = |case: &mut Case| case.events.push((2500, Observed::Exit("exited with code 1".into())));
+    assert_hint(&failing().with(exit).judge(), "exited instead of reconnecting");
 }

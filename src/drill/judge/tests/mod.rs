@@ -1,11 +1,13 @@
 //! Verdicts for scripted clients. Times are in milliseconds; the fault starts at 2 s and is healed at 12 s.
 
 mod case;
+mod etcd;
 mod failover;
 mod hints;
 mod limits;
 mod output;
 mod pauses;
+mod slow_traffic;
 mod sockets;
 mod stuck;
 mod usage;

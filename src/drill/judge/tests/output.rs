@@ -34,7 +34,7 @@ fn a_client_that_waits_for_the_heal_has_not_noticed() {
     for (kind, hint) in [(HungProcess, "cannot detect a hung process"), (DeadHost, "TCP_USER_TIMEOUT")] {
         let report = hanging(kind).judge();
         assert_fails(&report, "neither reported an error nor failed over");
-        assert!(report.hint.unwrap().contains(hint) && !report.failed_over, "{report:#?}");
+        assert!(report.hint.as_ref().unwrap().contains(hint) && !report.failed_over, "{report:#?}");
     }
     assert_fails(&Case::reading(DeadHost).ok(2000..8000).ok(12_001..END).judge(), "neither");
     assert_fails(&Case::reading(PowerCycle).error(12_100).ok(12_200..END).judge(), "first error after 10.10 s");

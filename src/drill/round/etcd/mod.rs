@@ -266,7 +266,7 @@ impl Turn<'_, '_> {
         if let Some(reason) = self.state.lost.clone() {
             let hint = "restart the service, and select the remaining rounds with --kinds";
             return Ok(RoundReport {
-                hint: Some(hint),
+                hint: Some(hint.into()),
                 ..self.not_run(RoundResult::Untested, "the service is down", reason)
             });
         }

@@ -31,10 +31,14 @@ impl Usage {
     pub(super) fn remember(&mut self, etcd: &Etcd, log: &Log) {
         for (endpoint, at) in log.sockets.last_uses() {
             if let Some(member) = etcd.name_at(endpoint) {
-                let last = self.last_uses.entry(member.to_owned()).or_insert(log.start + at);
-                *last = (log.start + at).max(*last);
+                self.note_use(member.to_owned(), log.start + at);
             }
         }
+    }
+
+    fn note_use(&mut self, member: String, time: Instant) {
+        let last = self.last_uses.entry(member).or_insert(time);
+        *last = time.max(*last);
     }
 
     /// Whether the service has had this long to use a member since the last change.
@@ -45,7 +49,7 @@ impl Usage {
     /// The round without a fault is too short to show that a connection is idle.
     pub(super) fn assume_connections_are_used(&mut self, etcd: &Etcd, log: &Log) {
         for member in connected(etcd, log) {
-            self.last_uses.entry(member).or_insert(self.last_change + Duration::from_millis(1));
+            self.note_use(member, self.last_change + Duration::from_millis(1));
         }
     }
 
@@ -61,8 +65,12 @@ impl Usage {
         used.retain(|(member, last)| last.elapsed() <= window && self.returns.get(*member) < Some(*last));
         used.sort_by_key(|(member, last)| (!watched.contains(&member.as_str()), Reverse(**last)));
         let used: Vec<_> = used.into_iter().map(|(member, _)| member.clone()).collect();
+        let members_in_use = if used.is_empty() { connected(etcd, log) } else { used };
+        let mut idle_members = connected(etcd, log);
+        idle_members.retain(|member| !members_in_use.contains(member));
         EtcdRound {
-            members_in_use: if used.is_empty() { connected(etcd, log) } else { used },
+            members_in_use,
+            idle_members,
             watched_members: watched.into_iter().map(str::to_owned).collect(),
             ..EtcdRound::default()
         }

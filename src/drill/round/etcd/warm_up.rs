@@ -133,7 +133,7 @@ impl Turn<'_, '_> {
         self.state.was_working = false;
         let reason = format!("after {previous}, and before this round's fault, {reason}");
         RoundReport {
-            hint: Some("the damage appeared late; to see it in the round that caused it, increase --settle"),
+            hint: Some("the damage appeared late; to see it in the round that caused it, increase --settle".into()),
             ..self.not_run(RoundResult::Failed, &format!("broke after {previous}"), reason)
         }
     }
@@ -164,6 +164,9 @@ impl Turn<'_, '_> {
         }
         let hint = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits until \
                     the service shows it";
-        RoundReport { hint: Some(hint), ..self.not_run(RoundResult::Untested, "the service does not use etcd", reason) }
+        RoundReport {
+            hint: Some(hint.into()),
+            ..self.not_run(RoundResult::Untested, "the service does not use etcd", reason)
+        }
     }
 }

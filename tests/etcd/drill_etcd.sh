@@ -1,0 +1,189 @@
+#!/usr/bin/env bash
+# `playdead drill --etcd` with the agent of examples/agent. `src/drill/judge/tests/etcd.rs` covers the exact limits.
+
+source "$TESTS/kit/src/cluster.sh"
+source "$TESTS/kit/src/sudo.sh"
+
+install -m 755 "$TESTS"/../examples/agent/* .
+checks=(--request ./works.sh --always ./owns-its-lock.sh)
+
+# drill CODE ARGUMENT...
+drill() {
+  local code=0
+  playdead drill --json "${@:2}" >drill.json 2>drill.log || code=$?
+  [ "$code" = "$1" ] || fail "drill exits with $code instead of $1: $(cat drill.log drill.json)"
+}
+
+holds() { jq -e "$1" drill.json >/dev/null || fail "not true: $1: $(cat drill.log drill.json)"; }
+
+# results_are 'KIND:RESULT ...': a kind whose turns agree appears once.
+results_are() {
+  local results
+  results=$(jq -r '.rounds[1:][] | select(.result != "skipped") | "\(.kind):\(.result)"' drill.json | uniq | xargs)
+  [ "$results" = "$1" ] || fail "results: $results: $(cat drill.log drill.json)"
+}
+
+# with_defect DEFECT KINDS [OPTION...]: the drill must not pass. The limit exceeds etcdctl's timeout of 5 s.
+with_defect() { drill 3 --etcd --max-gap 9s --kinds "$2" "${checks[@]}" "${@:3}" -- ./agent.py --defect "$1"; }
+
+has_no_lab() {
+  prints_nothing ip netns list && ! compgen -G '/etc/netns/*' && ! compgen -G '/var/lib/playdead/*' &&
+    ! pgrep -f -- '--initial-cluster-token=private-drill|agent\.py'
+}
+
+# The members n1 to n3, which this namespace reaches.
+start_cluster() {
+  hosts 4
+  nodes 3 'check = "etcd"'
+  for i in 1 2 3; do start_etcd $i 3 --pre-vote; done
+  becomes 'n1:yes/yes n2:yes/yes n3:yes/yes leader:n[123]'
+}
+
+start_agent() {
+  ETCD_ENDPOINTS=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 daemon agent.log "$@"
+  agent=$daemon_pid
+}
+
+test_one_command_runs_the_service_in_a_lab_as_the_caller_and_removes_the_lab() {
+  sudoers 'ALL ALL=(ALL) NOPASSWD: ALL'
+  # A nodes file that is only found does not name the cluster.
+  echo 'nodes.a = { addresses = ["10.9.9.9"], check = "etcd" }' >playdead.toml
+  ends 0 as_tester sudo "$PLAYDEAD" drill --etcd --kinds dead-process --request ./works.sh --out /tmp/record -- \
+    sh -c 'echo "$(id -u) $ETCD_ENDPOINTS $ETCDCTL_ENDPOINTS"; exec ./agent.py'
+  says 'the service' 'EACH SECOND' 'ok, failover after' 'drill: passed'
+  endpoints=10.77.0.11:2379,10.77.0.12:2379,10.77.0.13:2379
+  grep -rqF "$(as_tester id -u) $endpoints $endpoints" /tmp/record
+  grep -q 'name="2 dead-process"' /tmp/record/junit.xml
+  grep -q '2 dead-process' /tmp/record/timeline.svg
+  has_no_lab
+}
+
+test_a_signal_or_a_crash_leaves_no_lab() {
+  for signal in INT KILL; do
+    set -m
+    "$PLAYDEAD" drill --etcd --request ./works.sh -- ./agent.py >drill.log 2>&1 &
+    set +m
+    eventually grep -q 'starting the service' drill.log
+    # Other commands do not take the lab for theirs.
+    ends 1 playdead quorum
+    says 'no lab is running'
+    kill "-$signal" $!
+    not wait $!
+    eventually has_no_lab
+  done
+}
+
+test_a_service_or_a_check_that_does_not_work_without_a_fault_is_an_error() {
+  drill 1 --etcd --request ./works.sh -- sh -c 'echo no config; exit 7'
+  grep -q 'exited with code 7: no config' drill.log
+  drill 1 --etcd --max-gap 1s --down 3s --timeout 10s --request true --always 'echo never; false' -- sleep 100
+  grep -q -- '--always fails without a fault: exit 1: never' drill.log
+  has_no_lab
+}
+
+# tier: slow
+test_the_sound_agent_passes_every_round() {
+  drill 0 --etcd --max-gap 9s "${checks[@]}" --when-alone ./has-no-lock.sh -- sh -c 'echo >>starts; exec ./agent.py'
+  holds '[.rounds[1:][] | select(.result == "passed") | .kind] | unique | length == 10'
+  holds '.rounds[1] | .members == ["etcd1"] and (.each_second | test("^[.x]+\\|[.x]+\\|[.x]+$"))'
+  [ "$(wc -l <starts)" = 1 ]
+}
+
+# tier: slow
+test_a_pinned_agent_fails_when_its_member_stays_down() {
+  with_defect pinned dead-process,flap-process
+  results_are 'dead-process:failed flap-process:passed'
+  holds '.rounds[1] | .summary == "never left etcd1" and (.hint | test("all members"))'
+}
+
+# tier: slow
+test_an_agent_without_timeouts_fails_only_when_its_member_is_silent() {
+  with_defect no-timeout dead-process,hung-process
+  results_are 'dead-process:passed hung-process:failed'
+  holds '.rounds[-1] | .stuck[0].process == "python3" and (.hint | test("deadline"))'
+}
+
+# tier: slow
+test_an_agent_that_requires_no_leader_fails_without_a_quorum() {
+  checks=(--request 'echo $ETCDCTL_ENDPOINTS >>endpoints; ./works.sh')
+  with_defect no-leader-requirement no-quorum
+  results_are 'no-quorum:failed'
+  holds '.rounds[1].hint | test("WithRequireLeader")'
+  [ "$(tail -1 endpoints)" = 10.77.0.12:2379,10.77.0.13:2379 ]
+}
+
+# tier: slow
+test_an_agent_must_stay_up_and_catch_up_and_is_restarted_only_if_it_stays_broken() {
+  with_defect exits-when-alone all-restart
+  holds '.rounds[1] | .result == "failed" and .summary == "exited"'
+  with_defect never-catches-up all-refused,dead-process
+  results_are 'all-refused:failed dead-process:passed'
+  grep -q 'starting it again' drill.log
+}
+
+# tier: slow
+test_an_expired_lock_fails_the_checks_and_a_restart_of_all_members_keeps_the_lease() {
+  with_defect trusts-expired-lock all-silent,all-restart
+  results_are 'all-silent:failed all-restart:passed'
+  holds '.rounds[1].failed_check == "--always"'
+  drill 3 --etcd --max-gap 3s --kinds all-refused --request ./works.sh --when-alone ./has-no-lock.sh -- \
+    ./agent.py --defect trusts-expired-lock
+  holds '.rounds[1] | .result == "failed" and .failed_check == "--when-alone"'
+}
+
+# tier: slow
+test_answers_from_a_cache_are_untested_although_a_check_uses_etcd() {
+  drill 3 --etcd --max-gap 3s --kinds dead-process,no-quorum --request 'etcdctl get x; curl -f 127.0.0.1:8000' -- \
+    ./agent.py --defect pinned
+  results_are 'dead-process:untested no-quorum:untested'
+  holds '.rounds[1].hint | test("writes a key")'
+}
+
+# tier: slow
+test_a_watch_and_a_lease_on_different_members_each_get_their_turn() {
+  sed 's/^        lease = None/        etcd.members = etcd.members[2:]\n&/' agent.py >split.py
+  drill 3 --etcd --max-gap 9s --kinds dead-process --request ./works.sh \
+    --always '[ -n "$(etcdctl get lock)" ]' -- python3 split.py
+  holds '[.rounds[1:][] | .members[0] + ":" + .result] == ["etcd1:passed", "etcd3:failed"]'
+}
+
+# tier: slow
+test_a_url_names_the_cluster_of_a_running_service_and_gives_no_access_to_the_members() {
+  start_cluster
+  start_agent ./agent.py
+  ends 3 playdead drill --etcd=etcd://10.0.0.1:2379 --kinds dead-host,no-quorum,election,all-restart \
+    --scope "pid:$agent" --request ./works.sh
+  says 'etcd at m1, m2, m3' 'ok, failover' '3 of 4 rounds' '--kinds dead-host'
+  kill -0 "$agent"
+  has_no_rules
+}
+
+# tier: slow
+test_a_nodes_file_gives_access_and_a_namespace_can_be_the_service() {
+  start_cluster
+  start_agent ip netns exec n4 ./agent.py --defect exits-when-alone
+  drill 3 --etcd --nodes nodes.toml --netns n4 --max-gap 9s --kinds no-quorum,all-restart,all-refused,dead-host \
+    --request 'ip netns exec n4 curl -f 127.0.0.1:8000/config' --privileged
+  results_are 'no-quorum:passed all-restart:untested all-refused:failed dead-host:untested'
+  holds '.rounds[-3] | .unavailable and (.reasons[0] | test("no kill command"))'
+  holds '.rounds[-2].summary == "exited"'
+  becomes 'n1:yes/yes n2:yes/yes n3:yes/yes'
+}
+
+test_bad_options_get_one_line() {
+  refuses() { ends 2 playdead drill "${@:2}" && says "$1"; }
+  refuses 'needs --etcd' db:1 --kinds no-quorum -- true
+  refuses 'not a round of --etcd' --etcd --kinds slow -- true
+  refuses 'would never run' --etcd --kinds dead-host --when-alone true -- true
+  refuses 'name the cluster' --etcd --scope pid:1 --request true
+  refuses 'name the cluster' --etcd --netns n1 -- true
+  refuses 'name the service' --etcd=etcd://10.0.0.1:2379 --request true
+  refuses 'remove either' --etcd=etcd://10.0.0.1:2379 --scope pid:1 -- true
+  refuses 'only to the private lab' --etcd=etcd://10.0.0.1:2379 --etcd-binary /bin/true -- true
+  refuses 'expected etcd://' --etcd ./service
+  refuses 'is empty' --etcd --always ' ' -- true
+  refuses 'must not exceed --down' --etcd --max-gap 30s --down 20s -- true
+  ends 0 playdead drill --etcd --dry-run -- true
+  says flap-host all-silent
+  has_no_lab
+}

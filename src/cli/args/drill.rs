@@ -23,9 +23,7 @@ const FILTERS: &str = "Traffic filters";
 const EXAMPLES: &str = "Examples:
   sudo playdead drill --etcd --request ./works.sh -- ./service
   playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client
-  playdead drill leader --max-gap 5s -- ./client
-  playdead drill db1:5432 --request http://localhost:8000/orders --notice-within 5s -- ./app
-  sudo playdead drill db1:5432 --container app --inside --out record -- ./client";
+  playdead drill db1:5432 --request http://localhost:8000/orders --strict -- ./app";
 
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
@@ -52,9 +50,13 @@ pub(crate) struct DrillArgs {
     ///
     /// COMMAND is the service, and its output is not judged. Without COMMAND, drill tests a running service, so damage
     /// can carry over between rounds.
+    ///
+    /// With --etcd, the best request writes a key and waits until the service shows the new value.
     #[arg(long, value_name = "URL|COMMAND", conflicts_with = "judge")]
     pub(crate) request: Option<Request>,
     /// Interval between requests, shorter than --down [default: 200ms].
+    ///
+    /// Without this option, a slow shell command is started no faster than it ran in the round without a fault.
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "request", hide_short_help = true)]
     pub(crate) every: Option<Duration>,
     /// Number of rounds to run at the same time [default: 1].
@@ -69,7 +71,13 @@ pub(crate) struct DrillArgs {
     ///
     /// forgotten drops the packets of open connections, like a NAT that has lost its state. By default, it is skipped
     /// if a command or service keeps no connection between operations. power-cycle is a host that hangs, dies and
-    /// returns without its connections. `playdead explain KIND` describes each failure.
+    /// returns without its connections. `playdead explain KIND` describes each of these failures.
+    ///
+    /// --etcd has its own rounds, and runs all of them by default. In dead-process, hung-process and dead-host, the
+    /// member in use fails only for the service. In no-quorum, it is cut off from the other members but still answers.
+    /// In election, the leader's host is dead for everyone. In flap-process and flap-host, the member in use fails for
+    /// 2s of every 5s. In all-refused and all-silent, the service loses every member while the cluster keeps running.
+    /// all-restart really kills and starts every member.
     #[arg(long, value_enum, ignore_case = true, value_name = "KIND", value_delimiter = ',')]
     #[arg(hide_possible_values = true)]
     pub(crate) kinds: Vec<DrillKind>,
@@ -77,9 +85,14 @@ pub(crate) struct DrillArgs {
     ///
     /// drill extends a fault if it needs more time to check --notice-within, --max-gap or --stuck-within. power-cycle
     /// adds up to 1s in which the host is dead.
+    ///
+    /// With --strict or --etcd, the default is the limit plus 5s, and a value below 15s lowers the default limit.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) down: Option<Duration>,
     /// Also fail a hang of more than 15s, and errors that keep returning.
+    ///
+    /// Sets --notice-within to 15s, or to --down if that is shorter. It does not require a failover; use --max-gap for
+    /// that. --etcd is always strict.
     #[arg(long)]
     pub(crate) strict: bool,
     /// Fail a round if the client's first error takes longer than this.
@@ -105,6 +118,9 @@ pub(crate) struct DrillArgs {
     ///
     /// The limit must not exceed --down. Without it, a client that only reports errors until the heal passes as
     /// "ok, down throughout".
+    ///
+    /// With --etcd, this option sets the limit for gaps, errors, stuck connections and recovery, which is 15s by
+    /// default. --notice-within, --recover-within and --stuck-within then change only their own part.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) max_gap: Option<Duration>,
     /// How long a connection may be stuck [default: --notice-within under the fault, --recover-within after it].
@@ -125,21 +141,41 @@ pub(crate) struct DrillArgs {
     pub(crate) out: Option<PathBuf>,
     /// Print the rounds and their rules without running them.
     ///
-    /// For power-cycle, this omits the hung-process fault that comes first. Roles show their current nodes.
+    /// For power-cycle, this omits the hung-process fault that comes first. Roles show their current nodes. With
+    /// --etcd, only the rounds are listed.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Test a service against the loss of etcd, in a private lab or on the cluster at URL.
+    /// Test a service against the loss of etcd, in a private lab or at URL.
+    ///
+    /// Without URL, drill starts three members, runs COMMAND beside them, and removes them when it exits. This needs
+    /// sudo and an installed etcd. COMMAND has its own loopback, and no route to this host or the internet.
+    ///
+    /// To use your own cluster, give `--etcd=etcd://HOST:2379`, or add --nodes, --compose or --kube. no-quorum and
+    /// election need nodes for at least three members, and all-restart really kills them. Instead of COMMAND, you can
+    /// name a running service with --scope or --container, and test it with --request.
+    ///
+    /// The service and the checks get the members in `ETCD_ENDPOINTS` and `ETCDCTL_ENDPOINTS`, as comma-separated
+    /// ADDRESS:PORT without a scheme. Faults on the service's connections do not affect the checks.
+    ///
+    /// The service must work again within 15s (--max-gap) of losing a member. If it loses all members, it must stay up,
+    /// and work again within that limit after the heal. --kinds describes the rounds.
     #[arg(long, value_name = "URL", num_args = 0..=1, value_parser = etcd_url, help_heading = ETCD)]
     #[arg(conflicts_with_all = ["peers", "jobs", "delay", "with", "connects_to"])]
     #[expect(clippy::option_option, reason = "that is how clap declares an optional value")]
     pub(crate) etcd: Option<Option<String>>,
     /// Shell command that must succeed whenever etcd has a quorum.
+    ///
+    /// For example, check that the service never claims a lock that etcd has given away. Failures during an election or
+    /// a restart do not count.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
     pub(crate) always: Option<String>,
-    /// Shell command that must succeed once the service has lost every member for longer than the limit.
+    /// Shell command that must succeed once the service has lost all members.
+    ///
+    /// For example, check that a primary has stopped taking writes. It must succeed in all-refused and all-silent, from
+    /// the limit (15s, or --max-gap) until the heal. The service's lease should therefore be shorter than the limit.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
     pub(crate) when_alone: Option<String>,
-    /// etcd executable for the private lab [default: etcd from PATH, which sudo resets].
+    /// etcd executable for the private lab [default: etcd from sudo's PATH].
     #[arg(long, value_name = "PATH", requires = "etcd", help_heading = ETCD)]
     pub(crate) etcd_binary: Option<PathBuf>,
     /// Lines that are successes [default: stdout].
@@ -174,9 +210,10 @@ pub(crate) struct DrillArgs {
     /// Use exit-code for a command that prints on stdout and runs for longer than --down.
     #[arg(long, value_enum, ignore_case = true, value_name = "BY", help_heading = CLIENT, hide_short_help = true)]
     pub(crate) judge: Option<Judge>,
-    /// How long the client must succeed without an error or a stall to count as working.
+    /// Time without an error or a stall that counts as working [default: 1s].
     ///
-    /// Applies before each fault and to the recovery. It is not part of the measured times.
+    /// Applies before each fault and to the recovery. It is not part of the measured times. With --etcd, the default is
+    /// 2s.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     #[arg(help_heading = CLIENT, hide_short_help = true)]
     pub(crate) settle: Option<Duration>,

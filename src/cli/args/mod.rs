@@ -283,6 +283,9 @@ Examples:
     /// drill runs COMMAND once without a fault, and then once per failure. Each round starts the client, waits until it
     /// works, injects the fault, heals it after --down, and waits until the client works again.
     ///
+    /// With --etcd, drill needs no PEER. It starts a private cluster, and tests a service against the loss of a member,
+    /// of the quorum and of all members. Run that with sudo.
+    ///
     /// A long-running client prints a line per operation. By default, a line on stdout is a success and a line on
     /// stderr is an error. Its stdout is a terminal, so most programs flush each line. If it exits under a fault, it is
     /// started again, but the round fails.
@@ -296,7 +299,7 @@ Examples:
     /// The report shows the time from the injection to the first error, the longest gap between successes, and the
     /// time from the heal to the recovery.
     ///
-    /// drill calls sudo itself and runs COMMAND with your user, PATH and environment.
+    /// Given a PEER, drill calls sudo itself and runs COMMAND with your user, PATH and environment.
     ///
     /// Exits with 3 if a limit is exceeded, the client exits or does not recover, or a round is untested, e.g. because
     /// its fault matches no traffic. Exits with 1 if the client does not work without a fault.

@@ -1,5 +1,5 @@
 # Copy this file to .github/workflows/failover.yml. Replace OWNER with the GitHub account that hosts your copy of
-# playdead, main with a tag or commit, and curl and etcdctl with your own tests.
+# playdead, main with a tag or commit, and curl, etcdctl, ./works.sh and ./service with your own programs.
 name: failover
 on: [push, pull_request]
 permissions:
@@ -18,11 +18,17 @@ jobs:
           playdead dead-host 127.0.0.9 --require-hits -- \
             sh -c 'timeout 10 curl -sS --max-time 3 http://127.0.0.9:8000/; test $? = 28'
 
-      - name: Start an etcd cluster
+      - name: Install etcd
         run: |
           sudo apt-get update
           sudo apt-get install -y --no-install-recommends etcd-server etcd-client
-          sudo playdead lab up --etcd 3
+
+      # drill starts and removes its own cluster.
+      - name: The service survives the loss of etcd
+        run: sudo playdead drill --etcd --out record --request ./works.sh -- ./service
+
+      - name: Start an etcd cluster
+        run: sudo playdead lab up --etcd 3
 
       # The client runs for a second, because a single put may finish before it has dialled etcd1.
       - name: An etcd client fails over to another member

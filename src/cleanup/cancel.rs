@@ -21,6 +21,14 @@ pub(crate) struct CancelToken {
     needed: u8,
 }
 
+pub(crate) struct CancelOnDrop<'a>(&'a CancelToken);
+
+impl Drop for CancelOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.cancel();
+    }
+}
+
 impl CancelToken {
     pub(crate) fn new() -> Self {
         Self { asked: Arc::default(), needed: 1 }
@@ -36,6 +44,11 @@ impl CancelToken {
         if !self.second().is_cancelled() {
             self.asked.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    /// Cancels when the result is dropped, so that a scoped thread also ends after a panic.
+    pub(crate) fn cancel_on_drop(&self) -> CancelOnDrop<'_> {
+        CancelOnDrop(self)
     }
 
     pub(crate) fn is_cancelled(&self) -> bool {

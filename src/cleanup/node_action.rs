@@ -54,7 +54,7 @@ pub(crate) fn node_variables(cluster: &Cluster, node: &Node) -> Result<BTreeMap<
         cluster.resolve(|other| other == node)?;
     }
     let mut variables = BTreeMap::from([("PLAYDEAD_NODE".to_owned(), node.name.clone())]);
-    if let Some(address) = cluster.last_known_addresses(&node.name).first() {
+    if let Some(address) = cluster.last_known_addresses(&node.name).first().or(node.addresses.first()) {
         variables.insert("PLAYDEAD_ADDRESS".into(), address.to_string());
     }
     if let Some(netns) = node.location.as_ref().and_then(NodeLocation::netns_name) {

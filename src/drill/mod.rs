@@ -123,18 +123,21 @@ impl Rounds<'_> {
         let finished = CancelToken::new();
         thread::scope(|scope| {
             start_in(scope, || watch_health(etcd, &health, &finished))?;
+            let _stop_watching = finished.cancel_on_drop();
             let mut service = EtcdRounds::new(etcd, &health);
             let mut ends = Vec::new();
             for round in &self.setup.drill.rounds() {
                 for turn in 1.. {
                     let step = if turn == 1 { round.number.to_string() } else { format!("{}.{turn}", round.number) };
-                    ends.push(self.run(round, step, |context| service.run(round, context, &self.shared)));
+                    let end = self.run(round, step, |context| service.run(round, context, &self.shared));
+                    // The service must not go on under a fault that could not be healed.
+                    self.is_broken.fetch_or(end.is_err(), Ordering::Relaxed);
+                    ends.push(end);
                     if self.has_ended() || !service.has_pending_turn() {
                         break;
                     }
                 }
             }
-            finished.cancel();
             ends.push(service.end().map(|()| RoundEnd::default()));
             Ok(ends)
         })
@@ -164,8 +167,9 @@ impl Rounds<'_> {
         let finished = CancelToken::new();
         thread::scope(|scope| {
             let healing = start_in(scope, || faults.heal_on_cancel(&finished))?;
+            let stop_healing = finished.cancel_on_drop();
             let ended = self.record_step(round, &context, execute);
-            finished.cancel();
+            drop(stop_healing);
             healing.join().ok().context("a thread panicked")?.map(|()| ended)
         })
     }

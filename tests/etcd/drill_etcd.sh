@@ -83,10 +83,12 @@ test_a_service_or_a_check_that_does_not_work_without_a_fault_is_an_error() {
 
 # tier: slow
 test_the_sound_agent_passes_every_round() {
-  drill 0 --etcd --max-gap 9s "${checks[@]}" --when-alone ./has-no-lock.sh -- sh -c 'echo >>starts; exec ./agent.py'
+  # This request waits even if its write has failed.
+  sed -i 's/ || exit$//' works.sh
+  drill 0 --etcd --max-gap 9s "${checks[@]}" --when-alone ./has-no-lock.sh -- sh -c 'echo >>/tmp/starts; exec ./agent.py'
   holds '[.rounds[1:][] | select(.result == "passed") | .kind] | unique | length == 10'
   holds '.rounds[1] | .members == ["etcd1"] and (.each_second | test("^[.x]+\\|[.x]+\\|[.x]+$"))'
-  [ "$(wc -l <starts)" = 1 ]
+  [ "$(wc -l </tmp/starts)" = 1 ]
 }
 
 # tier: slow
@@ -105,11 +107,11 @@ test_an_agent_without_timeouts_fails_only_when_its_member_is_silent() {
 
 # tier: slow
 test_an_agent_that_requires_no_leader_fails_without_a_quorum() {
-  checks=(--request 'echo $ETCDCTL_ENDPOINTS >>endpoints; ./works.sh')
+  checks=(--request 'echo $ETCDCTL_ENDPOINTS >>/tmp/endpoints; ./works.sh')
   with_defect no-leader-requirement no-quorum
   results_are 'no-quorum:failed'
   holds '.rounds[1].hint | test("WithRequireLeader")'
-  [ "$(tail -1 endpoints)" = 10.77.0.12:2379,10.77.0.13:2379 ]
+  [ "$(tail -1 /tmp/endpoints)" = 10.77.0.12:2379,10.77.0.13:2379 ]
 }
 
 # tier: slow
@@ -118,7 +120,7 @@ test_an_agent_must_stay_up_and_catch_up_and_is_restarted_only_if_it_stays_broken
   holds '.rounds[1] | .result == "failed" and .summary == "exited"'
   with_defect never-catches-up all-refused,dead-process
   results_are 'all-refused:failed dead-process:passed'
-  grep -q 'starting it again' drill.log
+  grep -q 'restarting it' drill.log
 }
 
 # tier: slow
@@ -161,7 +163,8 @@ test_a_url_names_the_cluster_of_a_running_service_and_gives_no_access_to_the_mem
 # tier: slow
 test_a_nodes_file_gives_access_and_a_namespace_can_be_the_service() {
   start_cluster
-  start_agent ip netns exec n4 ./agent.py --defect exits-when-alone
+  # The agent's exit is expected, so its shell ends well.
+  start_agent ip netns exec n4 sh -c './agent.py --defect exits-when-alone || true'
   drill 3 --etcd --nodes nodes.toml --netns n4 --max-gap 9s --kinds no-quorum,all-restart,all-refused,dead-host \
     --request 'ip netns exec n4 curl -f 127.0.0.1:8000/config' --privileged
   results_are 'no-quorum:passed all-restart:untested all-refused:failed dead-host:untested'

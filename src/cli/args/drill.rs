@@ -132,7 +132,7 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "DURATION", value_parser = duration, hide_short_help = true)]
     pub(crate) stuck_within: Option<Duration>,
     /// Delay in each direction for `--kinds slow` [default: 500ms].
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = duration, hide_short_help = true)]
     pub(crate) delay: Option<Duration>,
     /// Save a record of the run in this new or empty directory.
     ///
@@ -176,7 +176,7 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
     pub(crate) when_alone: Option<String>,
     /// etcd executable for the private lab [default: etcd from sudo's PATH].
-    #[arg(long, value_name = "PATH", requires = "etcd", help_heading = ETCD)]
+    #[arg(long, value_name = "PATH", requires = "etcd", help_heading = ETCD, hide_short_help = true)]
     pub(crate) etcd_binary: Option<PathBuf>,
     /// Lines that are successes [default: stdout].
     ///
@@ -203,7 +203,7 @@ pub(crate) struct DrillArgs {
     /// Accept that the client works without any server, as from a cache.
     ///
     /// Otherwise, successes under a fault need data from another server, or the round is UNTESTED.
-    #[arg(long, help_heading = CLIENT)]
+    #[arg(long, help_heading = CLIENT, hide_short_help = true)]
     pub(crate) allow_offline: bool,
     /// Judge the client by its lines or by its exit code, instead of detecting its type.
     ///

@@ -111,7 +111,7 @@ impl Client {
 
     /// Begins the log of another round, and returns the previous one. The client keeps running.
     pub(super) fn start_new_log(&mut self) -> Result<Log> {
-        self.requests.iter_mut().for_each(|requests| requests.abandon_all(&self.log));
+        self.abandon_requests();
         if let Some((_, operation)) = &mut self.run {
             *operation = None;
         }
@@ -130,9 +130,18 @@ impl Client {
 
     /// Whether a request command or `--always` has been running since before `time`.
     pub(super) fn has_check_from_before(&self, time: Instant) -> bool {
-        let request = self.requests.as_ref().and_then(Requests::running_since);
         let always = self.always.as_ref().and_then(Check::running_since);
-        request.into_iter().chain(always).any(|started| started < time)
+        self.request_running_since().into_iter().chain(always).any(|started| started < time)
+    }
+
+    /// When the latest request command started, if it is still running.
+    pub(super) fn request_running_since(&self) -> Option<Instant> {
+        self.requests.as_ref()?.running_since()
+    }
+
+    /// Ends the pending requests, which then count neither as successes nor as errors.
+    pub(super) fn abandon_requests(&mut self) {
+        self.requests.iter_mut().for_each(|requests| requests.abandon_all(&self.log));
     }
 
     /// Does whatever is due. No run or request starts between calls.
@@ -246,7 +255,7 @@ impl Client {
 
     /// Ends the client's process group and its requests. The next [`poll`](Self::poll) starts it again.
     pub(super) fn end(&mut self) -> Result<()> {
-        self.requests.iter_mut().for_each(|requests| requests.abandon_all(&self.log));
+        self.abandon_requests();
         let Some((process, operation)) = self.run.take() else { return Ok(()) };
         if let Some(operation) = operation {
             self.log().trace.abandon_operation(operation);

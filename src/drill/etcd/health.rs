@@ -116,6 +116,14 @@ impl HealthLog {
         has_lasted.then_some(later[first].end)
     }
 
+    /// Whether the cluster has a quorum now, but has lacked one or changed its leader since the check before `since`.
+    pub(in crate::drill) fn has_regained_quorum(&self, since: Instant) -> bool {
+        let checks = lock(&self.0);
+        let first = checks.partition_point(|check| check.end <= since).saturating_sub(1);
+        let Some((latest, earlier)) = checks[first..].split_last() else { return false };
+        latest.leadership.is_some() && earlier.iter().any(|check| check.leadership != latest.leadership)
+    }
+
     /// Whether one leader kept its quorum from a check before `start` to a check after `end`. `None` until that later
     /// check has ended.
     pub(in crate::drill) fn had_quorum(&self, start: Instant, end: Instant) -> Option<bool> {
@@ -184,6 +192,21 @@ mod tests {
             (&["1123"], None),
         ] {
             assert_eq!(log(zero, checks).had_quorum(at(1300), at(1600)), had_quorum, "{checks:?}");
+        }
+    }
+
+    #[test]
+    fn a_quorum_is_regained_only_after_it_was_lost() {
+        let zero = Instant::now();
+        for (checks, is_regained) in [
+            (&["1123", "223"][..], true),
+            (&["1123", "-", "1123"], true),
+            (&["1123", "-"], false),
+            (&["1123", "112/3"], false),
+            (&[], false),
+        ] {
+            let since = zero + Duration::from_millis(1500);
+            assert_eq!(log(zero, checks).has_regained_quorum(since), is_regained, "{checks:?}");
         }
     }
 

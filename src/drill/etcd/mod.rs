@@ -3,7 +3,7 @@
 mod health;
 mod lab;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl Etcd {
         cluster.require_members()?;
         if let Some(other) = cluster.members().find(|member| member.check != Some(Check::Etcd)) {
             bail!(Usage(format!(
-                "--etcd needs nodes whose members all run etcd, but {} has another check",
+                "--etcd needs check = \"etcd\" on every member, but {} has a different check",
                 other.name
             )));
         }
@@ -165,15 +165,18 @@ impl Etcd {
     }
 
     fn script(&self, node: &Node, command: &str) -> Result<Script> {
-        let mut env: BTreeMap<_, _> = node_variables(&self.checked, node)?;
-        if let Some(address) = node.addresses.first() {
-            env.insert("PLAYDEAD_ADDRESS".into(), address.to_string());
-        }
-        let directory = node.directory.clone();
-        Ok(Script { command: command.to_owned(), env, directory, via: node.via().cloned(), as_caller: node.as_caller })
+        let env = node_variables(&self.checked, node)?;
+        let via = node.via().cloned();
+        Ok(Script {
+            command: command.to_owned(),
+            env,
+            directory: node.directory.clone(),
+            via,
+            as_caller: node.as_caller,
+        })
     }
 
-    /// Whether a killed member must be started again after a crash of drill.
+    /// False for the private lab.
     pub(super) fn outlives_drill(&self) -> bool {
         self.lab.is_none()
     }

@@ -179,7 +179,7 @@ test_a_hang_without_a_limit_passes_but_does_not_read_ok() {
     client 10.0.0.1 >table
   grep -Eq '^hung-process +none +([0-9.]+ s +){2}HUNG ' table
   grep -Eq '^recovery was judged on as few as [0-9]+ successes in a row$' table
-  grep -q '^drill: the client hung in 1 of 1 rounds; add --notice-within' table
+  grep -q '^drill: the client hung in 1 of 1 rounds; add --notice-within.*; hung-process passed only' table
   jq -se 'map(select(.event == "round"))[1] | .result == "passed" and .hung' record/events.jsonl
 }
 

@@ -45,5 +45,14 @@ test_a_client_that_keeps_trying_the_dead_server_is_partly_down() {
   playdead drill 10.0.0.1:7000 --down 4s --max-gap 3s --settle 300ms --kinds dead-process -- \
     stand-in round_robin 10.0.0.1,10.0.0.2 >table
   grep -Eq '^dead-process +([0-9.]+ s +){3}ok, partly down ' table
-  grep -q '^drill: passed, but errors continued' table
+  grep -q '^drill: passed, but errors continued.*--strict; dead-process passed only because no limit was set' table
+  drill 3 --down 4s --strict --kinds dead-process -- stand-in round_robin 10.0.0.1,10.0.0.2
+  each_fault '.result == "failed" and (.reasons[0] | test("errors kept returning"))'
+}
+
+# tier: slow
+test_strict_fails_a_hang_and_demands_no_failover() {
+  drill 3 --down 3s --strict --kinds dead-process,hung-process -- client 10.0.0.1
+  holds '.rounds[1] | .result == "passed" and .down_throughout'
+  holds '.rounds[2] | .result == "failed" and .hung'
 }

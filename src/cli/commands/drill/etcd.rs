@@ -43,7 +43,10 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
     let has_own_user = args.privileged || args.user.is_some();
     let needs_root = has_own_user || !matches!(source, Source::Url(_)) || !drill.selectors.is_empty();
     if needs_root && !Rights::read()?.has(Capability::SysAdmin) {
-        bail!(Missing::new("this drill needs root or CAP_SYS_ADMIN").use_sudo());
+        bail!(
+            Missing::new("--etcd needs root for a private lab, a nodes file, a target, --user or --privileged")
+                .use_sudo()
+        );
     }
 
     // A signal must not end this process before it has removed the lab.

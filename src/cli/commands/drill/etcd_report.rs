@@ -44,7 +44,7 @@ impl EtcdSummary {
 
         let watched = watched_members.join(", ");
         let usage = match (&watched[..], &others.join(", ")[..]) {
-            ("", "") => "uses no member yet".into(),
+            ("", "") => "has not exchanged data with a member".into(),
             ("", others) => format!("uses {others}"),
             (watched, "") => format!("watches through {watched}"),
             (watched, others) => format!("watches through {watched}, and also uses {others}"),

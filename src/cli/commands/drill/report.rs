@@ -114,9 +114,9 @@ impl Report<'_> {
         lenient.push_str(" passed only because no limit was set");
         if !hung.is_empty() {
             let count = hung.len();
-            format!("the client hung in {count} of {faults} rounds; add --notice-within or --strict: {lenient}")
+            format!("the client hung in {count} of {faults} rounds; add --notice-within or --strict; {lenient}")
         } else if !partly_down.is_empty() {
-            format!("passed, but errors continued between the successes; add --strict: {lenient}")
+            format!("passed, but errors continued between the successes; add --strict; {lenient}")
         } else if !has_hang_limit && self.limits.gap.is_none() {
             "passed; add --notice-within or --strict to fail a client that hangs".into()
         } else if !down.is_empty() {

@@ -13,15 +13,15 @@ use crate::fault::time::text;
 use crate::inject::Flow;
 
 const STAY_UP: &str = "keep retrying instead of exiting, or use --allow-restart if a supervisor restarts the service";
-const OWN_CLOCK: &str = "a service that cannot renew its lease must give up what the lease protects by its own clock, \
-                         before the lease expires, and must acquire it again afterwards";
+const OWN_CLOCK: &str = "time the lease locally; if it cannot be renewed, release its locks before it expires, and \
+                         acquire them again after reconnecting";
 const KEEP_WORKING: &str = "check what the service does after an error from etcd; an expired lease must be replaced, \
                             together with its locks and keys";
-const REQUIRE_LEADER: &str = "a member without a quorum still answers pings; require a leader (WithRequireLeader in Go, or \
-                              the gRPC metadata hasleader=true), and change the member after a timeout or an error";
+const REQUIRE_LEADER: &str = "a member without a quorum still answers keepalives; require a leader (WithRequireLeader in Go, or \
+                              the gRPC metadata hasleader=true), and switch members after a timeout or an error";
 const TIME_OUT: &str = "give each request a deadline, and each watch a keepalive (DialKeepAliveTime and \
                         DialKeepAliveTimeout in Go); then reconnect to another member";
-const ALL_MEMBERS: &str = "give the service all members, and make it change to another one after an error";
+const ALL_MEMBERS: &str = "give the service all members, and make it switch to another one after an error";
 const AVOID_MEMBER: &str = "the service keeps sending some requests to the failed member; retry them on another one, and \
                             close a connection that has timed out";
 const SHORTER_WAITS: &str =

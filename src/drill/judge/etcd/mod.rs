@@ -6,12 +6,14 @@
 //! 1. An exit or a failed check fails the round, whatever else has happened.
 //! 2. Otherwise the round is untested unless the service met the failure.
 //! 3. A gap, a hang or a late error fails it, and so do errors that last after the heal.
-//! 4. Successes prove nothing without data from a healthy member, or if a watch has not resumed.
+//! 4. Successes prove nothing without data from a healthy member, or if a watch has not resumed. If the requests never
+//!    noticed the failure and cause no traffic, the service's own traffic must have moved to another member.
 
 mod failures;
 mod strip;
 mod timing;
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -20,11 +22,11 @@ use super::measured::Measured;
 use super::overdue::stuck_connections;
 use super::verdict::Findings;
 use super::{Evidence, MARGIN, ms};
-use crate::drill::spec::{Demand, EtcdPlan, Victims};
+use crate::drill::spec::{Demand, EtcdPlan, Limits, Victims};
+use crate::fault::time::text;
 use crate::inject::{Flow, Verdict};
 use crate::record::{EtcdRound, EvidenceKind, RoundReport, RoundResult};
 
-const MISSED: &str = "the service did not meet the failure";
 const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits \
                               until the service shows it; or accept answers from a cache with --allow-offline";
 
@@ -39,8 +41,10 @@ pub(in crate::drill) struct EtcdHistory {
     pub(in crate::drill) failed_check: Option<FailedCheck>,
     /// A check that has not yet had a run that counts.
     pub(in crate::drill) awaited_check: Option<&'static str>,
-    /// Whether the service had a watch with events before the fault, and has none where it needs one now.
-    pub(in crate::drill) is_watch_missing: bool,
+    /// Whether a watch has delivered events from a healthy member, or after the heal if all members fail.
+    pub(in crate::drill) has_events: bool,
+    /// The endpoints of the members that the service did not use before the fault.
+    pub(in crate::drill) unused: BTreeSet<SocketAddr>,
     /// A server that is not among the members, and that the service used in a round that should leave it none.
     pub(in crate::drill) bypass: Option<SocketAddr>,
     /// Whether the round has ended without a wait for the recovery.
@@ -60,11 +64,19 @@ struct Problem {
     summary: String,
     reasons: Vec<String>,
     hint: Option<String>,
+    /// Whether the service worked throughout, and only did not meet the failure.
+    is_harmless_miss: bool,
 }
 
 impl Problem {
     fn failed(summary: impl Into<String>, reasons: Vec<String>, hint: &'static str) -> Self {
-        Self { result: RoundResult::Failed, summary: summary.into(), reasons, hint: Some(hint.into()) }
+        Self {
+            result: RoundResult::Failed,
+            summary: summary.into(),
+            reasons,
+            hint: Some(hint.into()),
+            is_harmless_miss: false,
+        }
     }
 
     fn untested(summary: &str, reason: String, hint: Option<&'static str>) -> Self {
@@ -73,6 +85,7 @@ impl Problem {
             summary: summary.into(),
             reasons: vec![reason],
             hint: hint.map(Into::into),
+            is_harmless_miss: false,
         }
     }
 }
@@ -80,6 +93,10 @@ impl Problem {
 impl EtcdHistory {
     fn victims(&self) -> String {
         if self.plan.victims == Victims::All { "any member".into() } else { self.report.members.join(", ") }
+    }
+
+    fn is_watch_missing(&self) -> bool {
+        !self.report.watched_members.is_empty() && !self.has_events
     }
 
     fn is_victim_in_use(&self) -> bool {
@@ -114,7 +131,7 @@ impl Evidence<'_> {
             report.recovery_ms = None;
             report.recovery_successes = None;
         }
-        details.was_missed = problem.summary == MISSED;
+        details.was_missed = problem.is_harmless_miss;
         details.summary = problem.summary;
         details.failed_check = etcd.failed_check.as_ref().map(|check| check.option);
 
@@ -142,7 +159,7 @@ impl Evidence<'_> {
         if measured.reported_recovery.is_none() {
             return recovery;
         }
-        self.doubt_about_failover(etcd).or(recovery).or_else(|| doubt_about_checks(etcd))
+        self.doubt_about_failover(etcd, measured).or(recovery).or_else(|| doubt_about_checks(etcd, self.limits))
     }
 
     /// Why the failure may not have reached the service.
@@ -150,7 +167,7 @@ impl Evidence<'_> {
         let reasons = self.untested(None, self.fault.missed_error.as_ref());
         if !reasons.is_empty() {
             let hint = self.fault.missed_error.as_ref().and(self.untested_hint(None));
-            return Some(Problem { result: RoundResult::Untested, summary: "see below".into(), reasons, hint });
+            return Some(Problem { reasons, hint, ..Problem::untested("inconclusive", String::new(), None) });
         }
         if let Err(health) = &etcd.confirmed {
             let reason = format!("the health checks did not confirm the failure: {health}");
@@ -159,14 +176,16 @@ impl Evidence<'_> {
         if let Some(server) = etcd.bypass {
             let reason = format!("the service received data from {server}, which is not a known address of a member");
             return Some(Problem::untested(
-                "not cut off",
+                "reached an unknown address",
                 reason,
                 Some("add that address to its member in a nodes file"),
             ));
         }
         if self.is_missed(etcd, measured) {
             let reason = format!("the service did not use {} during the failure", etcd.victims());
-            return Some(Problem::untested(MISSED, reason, Some(WRITE_AND_WAIT)));
+            let problem = Problem::untested("the failure did not affect the service", reason, Some(WRITE_AND_WAIT));
+            let has_worked = self.failure_under_fault(etcd).is_none() && measured.reported_recovery.is_some();
+            return Some(Problem { is_harmless_miss: has_worked, ..problem });
         }
         None
     }
@@ -179,6 +198,7 @@ impl Evidence<'_> {
     /// What the service's own results and sockets show. The traffic of members and checks is not among them.
     fn has_met_failure(&self, etcd: &EtcdHistory, measured: &Measured) -> bool {
         let fault = self.fault;
+        // An election affects every member, and its round starts only if the service uses one.
         if self.has_sent_to_peer_during_fault() || etcd.plan.victims == Victims::Leader {
             return true;
         }
@@ -187,7 +207,11 @@ impl Evidence<'_> {
             return connections.any(|one| one.first_seen <= fault.injected && one.last_established >= fault.requested);
         }
         let is_stuck = !self.limits_during_fault().overdue(&self.stalls_during_fault()).is_empty();
-        measured.has_error_during_fault || measured.silence > self.pace.stall() || is_stuck
+        self.has_reacted(measured) || is_stuck
+    }
+
+    fn has_reacted(&self, measured: &Measured) -> bool {
+        measured.has_error_during_fault || measured.silence > self.pace.stall()
     }
 
     /// The data that can have provided a success under the fault.
@@ -200,18 +224,32 @@ impl Evidence<'_> {
     }
 
     /// Why the successes under the fault may have come from a cache.
-    fn doubt_about_failover(&self, etcd: &EtcdHistory) -> Option<Problem> {
+    fn doubt_about_failover(&self, etcd: &EtcdHistory, measured: &Measured) -> Option<Problem> {
         if etcd.plan.demand == Demand::Nothing || self.limits.allows_offline {
             return None;
         }
         let limit = self.limits.gap?;
-        let unserved = self.longest_time_without(self.data_from_healthy(), self.fault.active);
-        if unserved.is_some_and(|time| time <= limit + MARGIN) {
-            return None;
-        }
-        let time = if unserved.is_some() { format!(" for more than {limit:?}") } else { String::new() };
-        let reason = format!("the service kept answering, but received no data from a healthy member{time}");
+        let reason = match self.longest_time_without(self.data_from_healthy(), self.fault.active) {
+            None => "received no data from a healthy member".into(),
+            Some(time) if time > limit + MARGIN => format!("received no data from a healthy member for {}", text(time)),
+            Some(time) if time > self.pace.stall() && !self.has_reacted(measured) && !self.has_traffic_moved(etcd) => {
+                format!("nothing shows that its work has moved away from {}", etcd.victims())
+            }
+            Some(_) => return None,
+        };
+        let reason = format!("the service kept answering, but {reason}");
         Some(Problem::untested("answered only from its cache", reason, Some(WRITE_AND_WAIT)))
+    }
+
+    /// The evidence for a failover if the requests do not need etcd. Data from a member that was in use anyway may be
+    /// a lease or a ping, and a connection that stays with the failed member may be a watch.
+    fn has_traffic_moved(&self, etcd: &EtcdHistory) -> bool {
+        if etcd.plan.demand != Demand::Failover || !etcd.is_victim_in_use() || etcd.has_events {
+            return true;
+        }
+        let mut sources = self.data_from_healthy().map(|timed| timed.exchange.contact.endpoint);
+        let has_new_member = etcd.unused.is_empty() || sources.any(|source| etcd.unused.contains(&source));
+        has_new_member && !self.has_kept_idle_connection(etcd)
     }
 
     /// Whether the service has held a connection to its failed member throughout. That may be a watch without events.
@@ -235,8 +273,8 @@ impl Evidence<'_> {
     }
 }
 
-fn doubt_about_checks(etcd: &EtcdHistory) -> Option<Problem> {
-    if etcd.is_watch_missing {
+fn doubt_about_checks(etcd: &EtcdHistory, limits: Limits) -> Option<Problem> {
+    if etcd.is_watch_missing() && !limits.allows_offline {
         let reason = "the service received the events of a watch before the fault, but that watch did not resume, and \
                       --request did not notice";
         return Some(Problem::untested("its watch did not resume", reason.into(), Some(WRITE_AND_WAIT)));
@@ -245,7 +283,7 @@ fn doubt_about_checks(etcd: &EtcdHistory) -> Option<Problem> {
 }
 
 fn lacks_run_of(option: &str) -> Problem {
-    Problem::untested("a check did not run", format!("no run of {option} could be judged in this round"), None)
+    Problem::untested("a check did not run", format!("{option} gave no result while it had to succeed"), None)
 }
 
 fn summary_of_pass(report: &RoundReport, details: &EtcdRound) -> String {

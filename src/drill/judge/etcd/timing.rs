@@ -52,7 +52,7 @@ impl Evidence<'_> {
         };
         let is_long = self.trace.pauses.unpaused(streak.first, streak.last) >= QUIET
             && self.trace.count_successes(streak.first) >= QUIET_SUCCESSES;
-        if etcd.plan.demand == Demand::Nothing || etcd.is_watch_missing || !is_long {
+        if etcd.plan.demand == Demand::Nothing || etcd.is_watch_missing() || !is_long {
             return false;
         }
 
@@ -62,6 +62,20 @@ impl Evidence<'_> {
         let unserved = self.longest_time_without(self.data_from_healthy(), since);
         let is_each_success_served = unserved.is_some_and(|time| time <= self.pace.stall());
         !still_uses_victim && is_each_success_served && self.has_met_failure(etcd, &Measured::new(self))
+    }
+
+    /// Once errors have returned after a success, the service needs a longer streak, as under the fault.
+    fn is_recovery_steady(&self) -> bool {
+        let Some(streak) = self.recovery_streak() else { return false };
+        let mut needed = Duration::ZERO;
+        let mut last_error = None;
+        let after_heal = self.trace.since(self.fault.recovery_start()).iter();
+        for event in after_heal.skip_while(|event| event.error().is_some()).filter(|event| event.error().is_some()) {
+            let interval = event.at.saturating_sub(last_error.unwrap_or(event.at));
+            needed = needed.max(QUIET).max(interval * 2);
+            last_error = Some(event.at);
+        }
+        streak.last >= streak.first + needed && self.trace.count_successes(streak.first) >= RECOVERY_SUCCESSES
     }
 
     /// Whether the service has recovered, or has had its time to do so.
@@ -78,9 +92,8 @@ impl Evidence<'_> {
 
         let start = self.fault.recovery_start();
         let streak = self.trace.streak(start, self.fault.end, self.pace.stall(), self.assume);
-        let successes = streak.map_or(0, |streak| self.trace.count_successes(streak.first));
-        let is_steady = self.recovery_streak().is_some() && successes >= RECOVERY_SUCCESSES;
-        let is_watch_awaited = etcd.is_watch_missing && etcd.plan.demand == Demand::Nothing;
+        let is_steady = self.is_recovery_steady();
+        let is_watch_awaited = etcd.is_watch_missing() && etcd.plan.demand == Demand::Nothing;
         let has_recovered = is_steady && Measured::new(&self.assuming(Assume::Worst)).recovery.is_some();
         if has_recovered && !is_watch_awaited && !self.is_recovery_undecided() {
             return true;

@@ -250,6 +250,14 @@ impl Case {
         self.evidence(&trace, &sockets).may_heal_service()
     }
 
+    pub(super) fn is_service_settled_at(mut self, now: u64) -> bool {
+        self.fault.end = ms(now);
+        self.events.retain(|(at, _)| *at <= now);
+        let trace = self.trace();
+        let sockets = self.sockets();
+        self.evidence(&trace, &sockets).is_service_settled()
+    }
+
     pub(super) fn relies_on_tcp_to_notice(mut self) -> bool {
         let trace = self.trace();
         let sockets = self.sockets();

@@ -1,6 +1,6 @@
 //! The rounds of `--etcd`. The fault lasts from 2 s to 12 s, and every limit is 5 s.
 
-use super::case::Tcp::{Both, Close, Request};
+use super::case::Tcp::{self, Close, Request};
 use super::case::{Case, END, HTTP2_EVENT, OTHER, PEER, assert_fails, assert_hint, ms, steadily};
 use crate::drill::judge::{EtcdHistory, FailedCheck, Observed};
 use crate::drill::spec::DrillKind::{
@@ -11,6 +11,8 @@ use crate::inject::Flow::{Received, Sent};
 use crate::record::EtcdRound;
 use crate::record::RoundResult::{self, Failed, Passed, Untested};
 
+const ANSWERED: Tcp = Tcp::Exchange(200, 1);
+
 /// A service that works with the peer until the fault, and has not yet reacted to it.
 fn unaware(kind: DrillKind) -> Case {
     let members = vec!["etcd1".to_owned()];
@@ -20,7 +22,8 @@ fn unaware(kind: DrillKind) -> Case {
         confirmed: Ok(ms(2010)),
         failed_check: None,
         awaited_check: None,
-        is_watch_missing: false,
+        has_events: false,
+        unused: [OTHER.parse().unwrap()].into(),
         bypass: None,
         is_cut_short: false,
     };
@@ -41,6 +44,10 @@ fn with(case: Case, change: impl FnOnce(&mut EtcdHistory)) -> Case {
 
 fn failed_check(etcd: &mut EtcdHistory) {
     etcd.failed_check = Some(FailedCheck { option: "--always", at: ms(4000), message: "exit 1".into() });
+}
+
+fn lost_watch(etcd: &mut EtcdHistory) {
+    etcd.report.watched_members = vec!["etcd1".into()];
 }
 
 fn exit(case: &mut Case) {
@@ -90,14 +97,49 @@ fn successes_without_evidence_are_untested() {
         ("no hits", working(DeadHost).with(no_hits), Untested, "did not meet"),
         ("never tried the member", unaware(DeadHost).ok(2000..END), Untested, "did not meet"),
         ("not connected", unaware(NoQuorum).ok(2000..END), Untested, "did not meet"),
-        ("connected", unaware(NoQuorum).ok(2000..END).connection(&steadily(Both)), Passed, "failover"),
+        ("connected", unaware(NoQuorum).ok(2000..END).connection(&steadily(ANSWERED)), Passed, "failover"),
         ("on a follower", unaware(Election).ok(2000..END).with(no_hits), Passed, ""),
         ("unconfirmed", with(working(Election), |etcd| etcd.confirmed = Err("x".into())), Untested, "not confirmed"),
-        ("lost watch", with(working(DeadProcess), |etcd| etcd.is_watch_missing = true), Untested, "did not resume"),
+        ("lost watch", with(working(DeadProcess), lost_watch), Untested, "did not resume"),
         ("no check", with(working(DeadHost), |etcd| etcd.awaited_check = Some("--always")), Untested, "did not run"),
         ("bypass", with(working(AllSilent), |etcd| etcd.bypass = OTHER.parse().ok()), Untested, "not cut off"),
     ]);
     assert_hint(&cached().judge(), "writes a key");
+}
+
+#[test]
+fn if_requests_need_no_etcd_the_services_own_traffic_must_move() {
+    let renewing = |kind| {
+        let cached = service(kind).lines(2000..END);
+        (3000..END).step_by(2000).fold(cached, |case, at| case.flow(Received, OTHER, at..at + 1))
+    };
+    let used_anyway = |etcd: &mut EtcdHistory| etcd.unused = ["10.0.0.3:7000".parse().unwrap()].into();
+    let quiet_watch = || renewing(NoQuorum).connection(&steadily(ANSWERED));
+    check(vec![
+        ("moves to a new member", renewing(DeadHost), Passed, "failover"),
+        ("has a lease elsewhere", with(renewing(DeadProcess), used_anyway), Untested, "only from its cache"),
+        ("leaves a quiet watch behind", quiet_watch(), Untested, "only from its cache"),
+        ("its watch has moved", with(quiet_watch(), |etcd| etcd.has_events = true), Passed, "failover"),
+    ]);
+}
+
+#[test]
+fn only_a_turn_in_which_the_service_worked_can_be_skipped() {
+    for (case, is_harmless) in [(unaware(NoQuorum).ok(2000..END), true), (unaware(NoQuorum).errors(3000..END), false)] {
+        let report = case.judge();
+        assert_eq!((report.result, report.etcd.unwrap().was_missed), (Untested, is_harmless));
+    }
+}
+
+#[test]
+fn errors_that_return_after_the_heal_need_a_longer_recovery() {
+    let recovering = || service(AllRefused).errors(2100..12_000).ok(12_100..END);
+    assert!(recovering().is_service_settled_at(13_500));
+    assert!(!recovering().error(12_550).is_service_settled_at(14_500));
+    assert!(recovering().error(12_550).is_service_settled_at(18_000));
+    assert!(
+        !service(AllRefused).ok_every(600, 12_100..END).with(|case| case.period = 600).is_service_settled_at(13_500)
+    );
 }
 
 #[test]
@@ -112,7 +154,7 @@ fn a_flap_allows_errors_but_no_long_gap() {
 #[test]
 fn without_any_member_a_service_must_only_stay_up_and_recover() {
     for kind in [AllRefused, AllSilent, AllRestart] {
-        let waiting = [steadily(Both), vec![(2100, Request), (12_100, Close)]].concat();
+        let waiting = [steadily(ANSWERED), vec![(2100, Request), (12_100, Close)]].concat();
         check(vec![
             ("errors", service(kind).errors(2100..12_000).ok(13_000..END), Passed, "recovered after 1.0 s"),
             ("waits", service(kind).connection(&waiting).operation(2100, Some(12_100)).ok(12_100..END), Passed, ""),
@@ -127,7 +169,8 @@ fn without_any_member_a_service_must_only_stay_up_and_recover() {
 
 #[test]
 fn a_failed_round_names_the_stuck_connection_and_the_cure() {
-    let frozen = |kind| with(service(kind).connection(&steadily(Both)).healed(7100), |etcd| etcd.is_cut_short = true);
+    let frozen =
+        |kind| with(service(kind).connection(&steadily(ANSWERED)).healed(7100), |etcd| etcd.is_cut_short = true);
     let report = frozen(DeadHost).with(|case| case.fault.end = ms(7100)).judge();
     assert!(report.reasons[1].contains("10.0.0.9:1 -> 10.0.0.1:7000 of app"), "{report:#?}");
     assert_hint(&report, "keepalive");
@@ -139,7 +182,7 @@ fn a_failed_round_names_the_stuck_connection_and_the_cure() {
 #[test]
 fn a_fault_ends_early_only_on_a_verdict() {
     let moved = |kind| service(kind).ok(3000..END);
-    let open = steadily(Both);
+    let open = steadily(ANSWERED);
     for (name, case, now, is_over) in [
         ("has moved", moved(DeadHost), 8500, true),
         ("too soon", moved(DeadHost), 7500, false),
@@ -149,7 +192,7 @@ fn a_fault_ends_early_only_on_a_verdict() {
         ("keeps a connection", moved(NoQuorum).connection(&open), 11_000, false),
         ("still tries the member", moved(DeadProcess).flow(Sent, PEER, 7000..7001), 11_000, false),
         ("few successes", service(DeadHost).ok_every(600, 2100..END), 8000, false),
-        ("lost watch", with(moved(DeadProcess), |etcd| etcd.is_watch_missing = true), 11_000, false),
+        ("lost watch", with(moved(DeadProcess), lost_watch), 11_000, false),
         ("unconfirmed", with(moved(NoQuorum), |etcd| etcd.confirmed = Err("x".into())), 11_000, false),
         ("no member", service(AllSilent).ok(2000..END), 11_000, false),
         ("within the limit", service(DeadHost), 6500, false),

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 
 use self::usage::Usage;
+use self::warm_up::WarmUp;
 use super::{Execution, Shared, record_report, server_ports};
 use crate::cluster::Aliases;
 use crate::drill::client::{Check, Client, Overlap};
@@ -31,6 +32,8 @@ use crate::recorded_run::Failure;
 
 /// For how long the round without a fault observes the working service.
 const BASELINE: Duration = Duration::from_secs(5);
+/// No later round would notice damage that appears soon after the last one.
+const FINAL_SETTLE: Duration = Duration::from_secs(5);
 /// Maximum number of times that a round starts, if the service has an error before its fault.
 const MAX_ATTEMPTS: usize = 3;
 
@@ -75,6 +78,8 @@ struct Turn<'a, 'b> {
     kind: DrillKind,
     plan: EtcdPlan,
     pace: Pace,
+    /// For how long the service must work after the heal.
+    settle: Duration,
 }
 
 impl<'a> EtcdRounds<'a> {
@@ -127,7 +132,9 @@ impl<'a> EtcdRounds<'a> {
         let report = match (round.kind, state.pace) {
             (Some(kind), Some(pace)) => {
                 let plan = kind.etcd_plan().context("internal error: not a round of --etcd")?;
-                Turn { execution, state, kind, plan, pace }.run()
+                let is_last = round.number == round.drill.rounds().len();
+                let settle = if is_last { pace.settle.max(FINAL_SETTLE) } else { pace.settle };
+                Turn { execution, state, kind, plan, pace, settle }.run()
             }
             _ => state.without_fault(execution),
         };
@@ -184,6 +191,11 @@ fn oldest(pids: &[u32]) -> Option<(u32, Stat)> {
 }
 
 impl State<'_> {
+    /// Leaves the runs of `--always` so far unjudged.
+    fn forgive_always(&mut self, client: &Client) {
+        self.judged_runs = client.always.as_ref().map_or(0, |always| always.runs.len());
+    }
+
     fn without_fault(&mut self, mut execution: Execution) -> Result<RoundReport> {
         let report = self.observe(&mut execution);
         let trace = execution.client.log().trace.clone();
@@ -207,7 +219,7 @@ impl State<'_> {
         execution.client.log().judge = Some(baseline.judge);
         self.pace = Some(baseline.pace);
         execution.start_always()?;
-        self.judged_runs = execution.client.always.as_ref().map_or(0, |always| always.runs.len());
+        self.forgive_always(execution.client);
 
         let log = execution.client.log();
         let since = log.sockets.last_sample().saturating_sub(length);
@@ -285,8 +297,8 @@ impl Turn<'_, '_> {
             let old = self.execution.client.start_new_log()?;
             self.state.usage.remember(self.state.etcd, &old);
             let report = match self.warm_up()? {
-                Ok(ready) => self.test(&ready)?,
-                Err(report) => Some(*report),
+                WarmUp::Ready(ready) => self.test(&ready)?,
+                WarmUp::Ended(report) => Some(*report),
             };
             if let Some(report) = report {
                 return Ok(report);
@@ -294,7 +306,9 @@ impl Turn<'_, '_> {
             self.execution.phase("the service had an error, or the leader has changed; starting the round again");
         }
         let last_error = self.last_error();
-        let reason = format!("the service or etcd was unsteady before the fault, {MAX_ATTEMPTS} times: {last_error}");
+        let reason = format!(
+            "the service had an error or the leader changed before the fault, in all {MAX_ATTEMPTS} attempts; last error: {last_error}"
+        );
         Ok(self.not_run(RoundResult::Untested, "unsteady before the fault", reason))
     }
 
@@ -311,8 +325,9 @@ impl Turn<'_, '_> {
     }
 
     fn unavailable(&self, reason: String) -> RoundReport {
-        let report = self.not_run(RoundResult::Untested, "not possible with this cluster", reason);
-        RoundReport { etcd: report.etcd.clone().map(|etcd| EtcdRound { unavailable: true, ..etcd }), ..report }
+        let mut report = self.not_run(RoundResult::Untested, "not possible with this cluster", reason);
+        report.etcd.get_or_insert_default().unavailable = true;
+        report
     }
 
     /// Chooses the members that fail now. Empty if the service no longer uses a member that has not had its turn.

@@ -8,9 +8,10 @@ use anyhow::Result;
 
 use super::Turn;
 use super::warm_up::Ready;
-use crate::drill::judge::{Assume, EtcdHistory, Evidence, FailedCheck, FaultHistory};
+use crate::drill::judge::{Assume, EtcdHistory, Evidence, FailedCheck, FaultHistory, Pace};
 use crate::drill::spec::{Action, Demand, Limits, Victims};
 use crate::inject::FaultEvidence;
+use crate::linux::snapshot::Snapshot;
 use crate::record::{EtcdRound, RoundReport, RoundResult};
 
 /// Limits how often the judge is asked.
@@ -31,19 +32,28 @@ impl Turn<'_, '_> {
         let details = EtcdRound { members: victims.clone(), ..ready.used.clone() };
         if victims.is_empty() {
             let reason = "the service has stopped using the members that it used at the start of this round".into();
-            let report = self.not_run(RoundResult::Untested, "", reason);
-            return Ok(Some(RoundReport { etcd: Some(EtcdRound { was_missed: true, ..details }), ..report }));
+            let mut report = self.not_run(RoundResult::Untested, "no member in use", reason);
+            report.etcd.get_or_insert_default().was_missed = true;
+            return Ok(Some(report));
+        }
+        if self.plan.action == Action::Unplug && self.shares_host_with_service(&victims)? {
+            let reason = format!("the leader {} runs on the service's own host, which would fail too", ready.leader);
+            let hint = "choose another leader with `etcdctl move-leader`, and repeat the round with --kinds".into();
+            let report = self.not_run(RoundResult::Untested, "the leader is on this host", reason);
+            return Ok(Some(RoundReport { hint: Some(hint), ..report }));
         }
 
         self.steer_checks_away_from(&victims)?;
+        let is_on_users_members = self.plan.fault_of_service().is_none() && self.state.etcd.outlives_drill();
         let prepared = match self.prepare(&victims) {
-            Err(error) if self.plan.fault_of_service().is_none() && !self.execution.context.cancel.is_cancelled() => {
+            // For example, the login to a member may fail, or the fault would cut it.
+            Err(error) if is_on_users_members && !self.execution.context.cancel.is_cancelled() => {
                 return Ok(Some(self.unavailable(format!("{error:#}"))));
             }
             prepared => prepared?,
         };
-        if let Some(reason) = self.late_damage(ready.working_since) {
-            return Ok(Some(self.report_late_damage(reason)));
+        if let Some(damage) = self.late_damage(ready.working_since) {
+            return Ok(Some(self.report_late_damage(&damage)));
         }
         let has_error = self.execution.client.log().trace.first_error(ready.working_since).is_some();
         let leader = self.state.health.steady_leader(self.state.disturbed);
@@ -67,6 +77,18 @@ impl Turn<'_, '_> {
         Ok(Some(report))
     }
 
+    /// If all members are on the service's host, a dead member is only its process.
+    fn shares_host_with_service(&self, victims: &[String]) -> Result<bool> {
+        let Some(target) = self.execution.drill.selectors.first() else { return Ok(false) };
+        let target = target.open(&self.execution.context.setup.executor.cluster)?;
+        let own = Snapshot::of(&target.ns).ips()?;
+        let is_here = |member: &String| {
+            let endpoints = self.endpoints(std::slice::from_ref(member));
+            endpoints.iter().any(|endpoint| endpoint.ip().is_loopback() || own.contains(&endpoint.ip()))
+        };
+        Ok(victims.iter().any(is_here) && !self.state.etcd.names().iter().all(is_here))
+    }
+
     /// A check that still had a failing member among its endpoints could fail through no fault of the service.
     fn steer_checks_away_from(&mut self, victims: &[String]) -> Result<()> {
         self.execution.client.set_healthy_endpoints(self.state.etcd.endpoints_without(victims));
@@ -84,13 +106,16 @@ impl Turn<'_, '_> {
         let active = self.execution.client.sample()?;
         let injected = (began - self.execution.client.log().start).max(requested);
         let down = self.execution.drill.down;
+        let mut unused = self.state.etcd.names();
+        unused.retain(|member| !report.members_in_use.contains(member));
         let etcd = EtcdHistory {
             plan: self.plan,
             report,
             confirmed: Ok(active),
             failed_check: None,
             awaited_check: None,
-            is_watch_missing: false,
+            has_events: false,
+            unused: self.endpoints(&unused),
             bypass: None,
             is_cut_short: false,
         };
@@ -122,7 +147,7 @@ impl Turn<'_, '_> {
         {
             check.start_at(start + fault.injected + self.execution.drill.limits.gap.unwrap_or_default());
         }
-        self.execution.phase(&format!("{} down", victims.join(", ")));
+        self.execution.phase(&format!("fault active on {}", victims.join(", ")));
         self.observe_until(fault, |evidence| evidence.may_heal_service())?;
 
         let has_failed = self.with_evidence(fault, |evidence| evidence.has_service_failed());
@@ -168,6 +193,7 @@ impl Turn<'_, '_> {
             let next = fault.end + JUDGE_INTERVAL;
             self.execution.wait(|_, now| now >= next)?;
             fault.end = self.execution.client.last_poll;
+            self.restart_request_after_outage();
             if let Some(mut etcd) = fault.etcd.take() {
                 self.update(fault, &mut etcd);
                 fault.etcd = Some(etcd);
@@ -175,6 +201,17 @@ impl Turn<'_, '_> {
             if self.with_evidence(fault, &is_over) {
                 return Ok(());
             }
+        }
+    }
+
+    /// A script whose write has failed for lack of a quorum may wait for that write forever.
+    fn restart_request_after_outage(&mut self) {
+        let client = &mut self.execution.client;
+        if self.plan.fault_of_service().is_none()
+            && let Some(started) = client.request_running_since()
+            && self.state.health.has_regained_quorum(started)
+        {
+            client.abandon_requests();
         }
     }
 
@@ -189,7 +226,7 @@ impl Turn<'_, '_> {
         }
 
         let always = self.judge_always(Some(start + fault.earliest_recovery()));
-        let when_alone = self.judge_when_alone();
+        let when_alone = self.judge_when_alone(start + fault.planned_end);
         let has_quorum = is_healed || self.plan.action != Action::Restart;
         etcd.failed_check = etcd.failed_check.take().or(always.failed).or(when_alone.failed);
         let client = &self.execution.client;
@@ -203,10 +240,10 @@ impl Turn<'_, '_> {
         if self.plan.leaves_service_alone() && !is_healed {
             etcd.bypass = sockets.unknown_server(&fault.server_ports, fault.active);
         }
-        let needs_watch_now = is_healed == (self.plan.demand == Demand::Nothing);
-        if needs_watch_now && !etcd.report.watched_members.is_empty() && !self.execution.drill.limits.allows_offline {
+        let needs_watch_now = if self.plan.demand == Demand::Nothing { is_healed } else { !is_healed };
+        if needs_watch_now && !etcd.has_events {
             let failing = if self.plan.demand == Demand::Failover { &etcd.report.members[..] } else { &[] };
-            etcd.is_watch_missing = !sockets.has_events(fault.earliest_recovery(), &self.endpoints(failing));
+            etcd.has_events = sockets.has_events(fault.earliest_recovery(), &self.endpoints(failing));
         }
     }
 
@@ -234,7 +271,8 @@ impl Turn<'_, '_> {
         result
     }
 
-    fn judge_when_alone(&self) -> CheckResult {
+    /// The run that is going on at `planned_end` must end too, because it may hang.
+    fn judge_when_alone(&self, planned_end: Instant) -> CheckResult {
         let client = &self.execution.client;
         let Some(check) = client.when_alone.as_ref().filter(|_| self.plan.leaves_service_alone()) else {
             return CheckResult::default();
@@ -243,7 +281,7 @@ impl Turn<'_, '_> {
             let message = run.failure.clone()?;
             Some(FailedCheck { option: check.option, at: run.end - client.log().start, message })
         });
-        CheckResult { failed, has_counted_run: !check.runs.is_empty() }
+        CheckResult { failed, has_counted_run: check.runs.iter().any(|run| run.end >= planned_end) }
     }
 
     fn endpoints(&self, members: &[String]) -> BTreeSet<SocketAddr> {
@@ -260,6 +298,7 @@ impl Turn<'_, '_> {
         let log = self.execution.client.log();
         let sockets = log.sockets.focused_on(&self.endpoints(victims));
         let limits = self.limits();
-        judge(Evidence { trace: &log.trace, sockets: &sockets, fault, pace: self.pace, limits, assume: Assume::Best })
+        let pace = Pace { settle: self.settle, ..self.pace };
+        judge(Evidence { trace: &log.trace, sockets: &sockets, fault, pace, limits, assume: Assume::Best })
     }
 }

@@ -11,6 +11,9 @@ use crate::fault::time::text;
 use crate::inject::describe_contacts;
 use crate::record::{EtcdRound, RoundReport, RoundResult};
 
+/// More errors in one warm-up are damage from the previous round.
+const MAX_STRAY_ERRORS: u64 = 2;
+
 /// What a turn needs for its fault.
 pub(super) struct Ready {
     pub(super) working_since: Duration,
@@ -18,28 +21,40 @@ pub(super) struct Ready {
     pub(super) used: EtcdRound,
 }
 
-/// A step that can end the turn with a report.
-type Step<T> = Result<Result<T, Box<RoundReport>>>;
+pub(super) enum WarmUp {
+    Ready(Ready),
+    /// The turn cannot go on to its fault.
+    Ended(Box<RoundReport>),
+}
 
 impl Turn<'_, '_> {
-    pub(super) fn warm_up(&mut self) -> Step<Ready> {
+    pub(super) fn warm_up(&mut self) -> Result<WarmUp> {
         self.execution.phase("waiting for a steady cluster and a working service");
         let Some(leader) = self.wait_for_steady_cluster()? else {
             let reason = format!("the cluster did not become steady: {}", self.state.health.summary());
             self.state.was_working = false;
-            return Ok(Err(self.not_run(RoundResult::Untested, "etcd is not healthy", reason).into()));
+            return Ok(WarmUp::Ended(self.not_run(RoundResult::Untested, "etcd is not healthy", reason).into()));
         };
         self.execution.client.set_healthy_endpoints(self.state.etcd.endpoints_without(&[]));
 
-        let working_since = match self.wait_for_service()? {
-            Ok(since) => since,
-            Err(report) => return Ok(Err(report)),
+        let working_since = if self.state.was_working {
+            match self.confirm_service()? {
+                Ok(since) => since,
+                Err(damage) => return Ok(WarmUp::Ended(self.report_late_damage(&damage).into())),
+            }
+        } else if let Some(since) = self.revive_service()? {
+            since
+        } else {
+            let reason = format!("the service has not worked since {}", self.state.previous);
+            self.state.lost = Some(reason.clone());
+            return Ok(WarmUp::Ended(self.not_run(RoundResult::Untested, "the service is down", reason).into()));
         };
+
         let used = self.wait_for_members_in_use(working_since)?;
         if used.members_in_use.is_empty() && self.plan.victims != Victims::All {
-            return Ok(Err(self.report_no_use().into()));
+            return Ok(WarmUp::Ended(self.report_no_use().into()));
         }
-        Ok(Ok(Ready { working_since, leader, used }))
+        Ok(WarmUp::Ready(Ready { working_since, leader, used }))
     }
 
     fn wait_for_steady_cluster(&mut self) -> Result<Option<String>> {
@@ -54,59 +69,56 @@ impl Turn<'_, '_> {
         Ok(leader)
     }
 
-    /// Returns the time since which the service has worked. It is started again only if a round that has not passed
-    /// left it broken.
-    fn wait_for_service(&mut self) -> Step<Duration> {
-        let limits = self.execution.drill.limits;
-        let mut working = self.wait_until_sound(limits.for_recovery())?;
-        if self.state.was_working {
-            let mut damage = self.late_damage(Duration::ZERO);
-            if working.is_none() {
-                damage = damage.or_else(|| Some(format!("the service stopped working: {}", self.last_error())));
-            }
-            if let Some(reason) = damage {
-                return Ok(Err(self.report_late_damage(reason).into()));
-            }
+    /// Returns the time since which a service has worked that passed the previous round, or else what has gone wrong.
+    fn confirm_service(&mut self) -> Result<Result<Duration, String>> {
+        let timeout = self.execution.client.now() + self.execution.drill.limits.for_recovery();
+        let streak = self.execution.wait_until_working(self.pace, Duration::ZERO, timeout, |_| false)?;
+        if let Some(damage) = self.late_damage(Duration::ZERO) {
+            return Ok(Err(damage));
         }
 
-        if working.is_none() && self.execution.drill.command.is_some() {
-            self.execution.phase("the service has stayed broken; starting it again");
-            self.execution.client.end()?;
-            self.state.usage.forget_before(&self.state.etcd.names(), Instant::now());
-            working = self.wait_until_sound(limits.timeout)?;
-        }
-        let Some(since) = working else {
-            let reason = format!("the service has not worked since {}", self.state.previous);
-            self.state.lost = Some(reason.clone());
-            return Ok(Err(self.not_run(RoundResult::Untested, "the service is down", reason).into()));
-        };
-
-        if !self.state.was_working {
-            self.state.judged_runs = self.execution.client.always.as_ref().map_or(0, |always| always.runs.len());
-            self.state.was_working = true;
-        }
-        Ok(Ok(since))
+        let (_, errors) = self.execution.client.log().trace.counts();
+        Ok(match streak {
+            None => Err(format!("the service stopped working: {}", self.last_error())),
+            Some(_) if errors > MAX_STRAY_ERRORS => {
+                Err(format!("the service had {errors} errors: {}", self.last_error()))
+            }
+            Some(streak) => Ok(streak.first),
+        })
     }
 
-    /// Waits until the service works and passes `--always`. Returns when that began.
+    /// Waits for a service that an earlier round has broken, and restarts it if it does not recover. Returns the time
+    /// since which it has worked.
+    fn revive_service(&mut self) -> Result<Option<Duration>> {
+        let limits = self.execution.drill.limits;
+        let mut working_since = self.wait_until_sound(limits.for_recovery())?;
+        if working_since.is_none() && self.execution.drill.command.is_some() {
+            self.execution.phase("the service did not recover; restarting it");
+            self.execution.client.end()?;
+            self.state.usage.forget_before(&self.state.etcd.names(), Instant::now());
+            working_since = self.wait_until_sound(limits.timeout)?;
+        }
+        self.state.forgive_always(self.execution.client);
+        self.state.was_working = working_since.is_some();
+        Ok(working_since)
+    }
+
+    /// Waits until the service works and passes `--always`. Returns when it began to work.
     fn wait_until_sound(&mut self, timeout: Duration) -> Result<Option<Duration>> {
         let start = self.execution.client.now();
-        let was_working = self.state.was_working;
-        let since = if was_working { Duration::ZERO } else { start };
-        let timeout = timeout + start.saturating_sub(since);
-        let Some(streak) = self.execution.wait_until_working(self.pace, since, timeout, |_| false)? else {
+        let Some(streak) = self.execution.wait_until_working(self.pace, start, timeout, |_| false)? else {
             return Ok(None);
         };
 
+        let working_since = self.execution.client.log().start + streak.first;
         let mut is_sound = true;
-        let since_instant = self.execution.client.log().start + streak.first;
         self.execution.wait_for_client(|client| {
             let Some(always) = &client.always else { return true };
-            let run = always.runs.last().filter(|run| run.start > since_instant);
-            is_sound = run.is_some_and(|run| run.failure.is_none());
-            is_sound || (run.is_some() && (was_working || client.now() > since + timeout))
+            let Some(run) = always.runs.last().filter(|run| run.start > working_since) else { return false };
+            is_sound = run.failure.is_none();
+            is_sound || client.now() > start + timeout
         })?;
-        Ok((is_sound || was_working).then_some(streak.first))
+        Ok(is_sound.then_some(streak.first))
     }
 
     /// A failure of `--always` since the previous round, or an exit after `since`.
@@ -128,10 +140,10 @@ impl Turn<'_, '_> {
         in_trace.or_else(|| client.last_request_error()).unwrap_or_else(|| "it had no steady successes".into())
     }
 
-    pub(super) fn report_late_damage(&mut self, reason: String) -> RoundReport {
+    pub(super) fn report_late_damage(&mut self, damage: &str) -> RoundReport {
         let previous = self.state.previous;
         self.state.was_working = false;
-        let reason = format!("after {previous}, and before this round's fault, {reason}");
+        let reason = format!("between {previous} and this round's fault, {damage}");
         RoundReport {
             hint: Some("the damage appeared late; to see it in the round that caused it, increase --settle".into()),
             ..self.not_run(RoundResult::Failed, &format!("broke after {previous}"), reason)

@@ -142,6 +142,20 @@ test_answers_from_a_cache_are_untested_although_a_check_uses_etcd() {
 }
 
 # tier: slow
+test_a_helper_in_the_start_script_does_not_fail_over_for_the_service() {
+  drill 3 --etcd --max-gap 3s --kinds dead-process --request 'curl -f 127.0.0.1:8000' -- \
+    sh -c 'while sleep 0.2; do etcdctl put config x; done & exec ./agent.py --defect pinned'
+  holds '.rounds[-1] | .members == ["etcd1"] and .result == "untested"'
+}
+
+# etcdctl keeps its connection to the isolated member, and its last frame there gets no reply.
+# tier: slow
+test_the_lease_of_etcdctl_moves_away_from_a_member_without_a_quorum() {
+  drill 0 --etcd --max-gap 12s --kinds no-quorum -- \
+    sh -c 'exec etcdctl lease keep-alive "$(etcdctl lease grant 9 | cut -d" " -f2)"'
+}
+
+# tier: slow
 test_a_watch_and_a_lease_on_different_members_each_get_their_turn() {
   sed 's/^        lease = None/        etcd.members = etcd.members[2:]\n&/' agent.py >split.py
   drill 3 --etcd --max-gap 9s --kinds dead-process --request ./works.sh \

@@ -12,7 +12,7 @@ use crate::fault::time::text;
 use crate::linux::thread::lock;
 
 /// The least time between two starts.
-const INTERVAL: Duration = Duration::from_millis(250);
+const INTERVAL: Duration = Duration::from_millis(500);
 
 pub(in crate::drill) struct Check {
     /// The option that has named the command.

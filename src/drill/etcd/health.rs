@@ -11,7 +11,7 @@ use crate::drill::spec::Action;
 use crate::linux::thread::lock;
 
 /// The pause between two health checks.
-const INTERVAL: Duration = Duration::from_millis(300);
+const INTERVAL: Duration = Duration::from_millis(400);
 
 #[derive(Default)]
 pub(in crate::drill) struct HealthLog(Mutex<Vec<HealthCheck>>);

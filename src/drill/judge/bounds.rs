@@ -68,6 +68,10 @@ impl Evidence<'_> {
     /// The part of a slow recovery that a late heal may hide, because the client's backoff ran on under the fault.
     pub(super) fn hidden_recovery_time(&self) -> Duration {
         let Some(healed) = self.fault.healed else { return Duration::ZERO };
+        if self.fault.etcd.is_some() && !self.fault.kind.allows_waiting() {
+            // The service had to work before the heal, so it was not backing off.
+            return Duration::ZERO;
+        }
         match self.assume {
             Assume::Best => Duration::ZERO,
             Assume::Worst => self.overrun(healed).min(self.trace.pauses.paused(self.fault.requested, healed)),

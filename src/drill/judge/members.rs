@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::activity::{Activity, TimedExchange};
@@ -10,6 +11,9 @@ use crate::inject::Flow;
 
 /// A gRPC client connects to every member, and exchanges settings with each within this time.
 const HANDSHAKE: Duration = Duration::from_millis(500);
+
+/// A shorter connection is that of one request, whose handshake can look like events.
+const LASTING: Duration = Duration::from_secs(1);
 
 impl Activity {
     /// When each endpoint last sent data, apart from the handshake of a connection that has stayed open.
@@ -47,7 +51,34 @@ impl Activity {
     pub(in crate::drill) fn has_events(&self, since: Duration, excluded: &BTreeSet<SocketAddr>) -> bool {
         let now = self.last_sample();
         let mut others = self.connections.iter().filter(|connection| !excluded.contains(&connection.last.tcp.remote));
-        others.any(|connection| has_unrequested_messages(connection.transfers(since, now)))
+        others.any(|connection| {
+            connection.lifetime() >= LASTING && has_unrequested_messages(connection.transfers(since, now))
+        })
+    }
+
+    /// A process that received data on a lasting connection with a `failing` endpoint in `before`, and none after
+    /// `since` from any of the `healthy`. The traffic of a helper in the service's start script must not stand in for it.
+    pub(in crate::drill) fn process_left_behind(
+        &self,
+        failing: &BTreeSet<SocketAddr>,
+        before: &Range<Duration>,
+        healthy: &BTreeSet<SocketAddr>,
+        since: Duration,
+    ) -> Option<String> {
+        let mut served = BTreeSet::new();
+        let mut affected = BTreeSet::new();
+        for connection in &self.connections {
+            let Some(process) = &connection.last.process else { continue };
+            let remote = connection.last.tcp.remote;
+            if healthy.contains(&remote) && connection.receipts.last() > Some(&since) {
+                served.insert(process);
+            }
+            let is_lasting = connection.first_seen + LASTING <= before.end && connection.last_seen >= before.end;
+            if failing.contains(&remote) && is_lasting && connection.receipts.iter().any(|at| before.contains(at)) {
+                affected.insert(process);
+            }
+        }
+        affected.difference(&served).next().map(|(pid, name)| format!("{name} (pid {pid})"))
     }
 
     /// An endpoint on one of these ports that is not a peer, and has sent data after `since`.

@@ -87,7 +87,7 @@ impl Activity {
 }
 
 impl Evidence<'_> {
-    fn normal_transfers<'c>(&self, connection: &'c Connection) -> &'c [Transfer] {
+    pub(super) fn normal_transfers<'c>(&self, connection: &'c Connection) -> &'c [Transfer] {
         connection.transfers(self.fault.working_since, self.fault.requested)
     }
 

@@ -14,7 +14,7 @@ use crate::inject::Flow;
 
 const STAY_UP: &str = "keep retrying instead of exiting, or use --allow-restart if a supervisor restarts the service";
 const OWN_CLOCK: &str = "time the lease locally; if it cannot be renewed, release its locks before it expires, and \
-                         acquire them again after reconnecting";
+                         acquire them again after reconnecting; if the lease is longer than the limit, increase --max-gap";
 const KEEP_WORKING: &str = "check what the service does after an error from etcd; an expired lease must be replaced, \
                             together with its locks and keys";
 const REQUIRE_LEADER: &str = "a member without a quorum still answers keepalives; require a leader (WithRequireLeader in Go, or \
@@ -46,7 +46,7 @@ impl<'a> Evidence<'a> {
     fn describe_time(&self, at: Duration) -> String {
         match self.fault.healed {
             Some(healed) if at > healed => format!("{} after the heal", text(at.saturating_sub(healed))),
-            _ => format!("{} into the failure", text(self.since_injection(at))),
+            _ => format!("{} into the failure", text(at.saturating_sub(self.fault.injected))),
         }
     }
 

@@ -17,18 +17,18 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::activity::TimedExchange;
+use super::activity::{Connection, TimedExchange};
 use super::measured::Measured;
 use super::overdue::stuck_connections;
+use super::usage::has_unrequested_messages;
 use super::verdict::Findings;
 use super::{Evidence, MARGIN, ms};
-use crate::drill::spec::{Demand, EtcdPlan, Limits, Victims};
+use crate::drill::spec::{Action, Demand, EtcdPlan, Victims};
 use crate::fault::time::text;
 use crate::inject::{Flow, Verdict};
 use crate::record::{EtcdRound, EvidenceKind, RoundReport, RoundResult};
 
-const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits \
-                              until the service shows it; or accept answers from a cache with --allow-offline";
+pub(in crate::drill) const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits until the service shows it";
 
 /// What a round of `--etcd` knows beyond the service's results and sockets.
 #[derive(Debug, Clone)]
@@ -43,6 +43,8 @@ pub(in crate::drill) struct EtcdHistory {
     pub(in crate::drill) awaited_check: Option<&'static str>,
     /// Whether a watch has delivered events from a healthy member, or after the heal if all members fail.
     pub(in crate::drill) has_events: bool,
+    /// A process that used a lasting connection to a failed member, and has received nothing from a healthy one.
+    pub(in crate::drill) left_behind: Option<String>,
     /// The endpoints of the members that the service did not use before the fault.
     pub(in crate::drill) unused: BTreeSet<SocketAddr>,
     /// A server that is not among the members, and that the service used in a round that should leave it none.
@@ -95,10 +97,6 @@ impl EtcdHistory {
         if self.plan.victims == Victims::All { "any member".into() } else { self.report.members.join(", ") }
     }
 
-    fn is_watch_missing(&self) -> bool {
-        !self.report.watched_members.is_empty() && !self.has_events
-    }
-
     fn is_victim_in_use(&self) -> bool {
         self.report.members.iter().any(|member| self.report.members_in_use.contains(member))
     }
@@ -119,11 +117,11 @@ impl Evidence<'_> {
         let Some(problem) = self.problem(etcd, &measured, &findings) else {
             report.stuck.clear();
             report.moved_to = self.data_from_healthy().next_back().map(|timed| timed.exchange.contact.endpoint);
-            if self.has_kept_idle_connection(etcd) {
+            if self.kept_connections(etcd).next().is_some() {
                 details.idle_members.extend_from_slice(&details.members);
             }
             details.failover_ms = self.failover_time(etcd).map(ms);
-            details.summary = summary_of_pass(&report, &details);
+            details.summary = summary_of_pass(&report, &details, etcd.plan.demand);
             return RoundReport { etcd: Some(details), ..report };
         };
         if etcd.is_cut_short {
@@ -159,7 +157,7 @@ impl Evidence<'_> {
         if measured.reported_recovery.is_none() {
             return recovery;
         }
-        self.doubt_about_failover(etcd, measured).or(recovery).or_else(|| doubt_about_checks(etcd, self.limits))
+        self.doubt_about_failover(etcd, measured).or(recovery).or_else(|| self.doubt_about_checks(etcd))
     }
 
     /// Why the failure may not have reached the service.
@@ -235,10 +233,20 @@ impl Evidence<'_> {
             Some(time) if time > self.pace.stall() && !self.has_reacted(measured) && !self.has_traffic_moved(etcd) => {
                 format!("nothing shows that its work has moved away from {}", etcd.victims())
             }
-            Some(_) => return None,
+            Some(_) if self.has_reacted(measured) || etcd.has_events => return None,
+            Some(_) => format!("{} received no data from a healthy member", etcd.left_behind.as_ref()?),
         };
-        let reason = format!("the service kept answering, but {reason}");
+        let reason = format!("the service kept answering, but {reason} (--allow-offline accepts that)");
         Some(Problem::untested("answered only from its cache", reason, Some(WRITE_AND_WAIT)))
+    }
+
+    fn doubt_about_checks(&self, etcd: &EtcdHistory) -> Option<Problem> {
+        if self.is_watch_missing(etcd) && !self.limits.allows_offline {
+            let reason = "the service received the events of a watch before the fault, but that watch did not resume, and \
+                      --request did not notice";
+            return Some(Problem::untested("its watch did not resume", reason.into(), Some(WRITE_AND_WAIT)));
+        }
+        etcd.awaited_check.map(lacks_run_of)
     }
 
     /// The evidence for a failover if the requests do not need etcd. Data from a member that was in use anyway may be
@@ -249,15 +257,32 @@ impl Evidence<'_> {
         }
         let mut sources = self.data_from_healthy().map(|timed| timed.exchange.contact.endpoint);
         let has_new_member = etcd.unused.is_empty() || sources.any(|source| etcd.unused.contains(&source));
-        has_new_member && !self.has_kept_idle_connection(etcd)
+        has_new_member && self.kept_connections(etcd).next().is_none()
     }
 
-    /// Whether the service has held a connection to its failed member throughout. That may be a watch without events.
-    fn has_kept_idle_connection(&self, etcd: &EtcdHistory) -> bool {
+    /// The connections that the service has held to its failed member throughout. Each may be a watch.
+    fn kept_connections(&self, etcd: &EtcdHistory) -> impl Iterator<Item = &Connection> {
         let fault = self.fault;
-        let mut connections = self.sockets.connections.iter();
-        etcd.plan.demand == Demand::Failover
-            && connections.any(|one| one.first_seen <= fault.injected && one.last_established >= fault.ended())
+        let must_leave = etcd.plan.demand == Demand::Failover;
+        self.sockets.connections.iter().filter(move |one| {
+            must_leave && one.first_seen <= fault.injected && one.last_established + MARGIN >= fault.ended()
+        })
+    }
+
+    /// A gRPC client leaves a member that still answers by cancelling its streams. That gets no reply, and the connection
+    /// stays open. So only a watch that has not resumed is stuck there.
+    pub(super) fn may_be_abandoned(&self, connection: &Connection) -> bool {
+        let Some(etcd) = &self.fault.etcd else { return false };
+        let still_answers = matches!(etcd.plan.action, Action::Isolate | Action::Flap(_));
+        still_answers && (etcd.has_events || !self.is_stream(connection))
+    }
+
+    /// Whether a watch had events before the fault and has none now. One that shares its connection with requests is
+    /// harder to recognize, so it counts only if that connection has stayed with the failed member.
+    fn is_watch_missing(&self, etcd: &EtcdHistory) -> bool {
+        let mut kept = self.kept_connections(etcd);
+        let has_frozen_watch = kept.any(|connection| has_unrequested_messages(self.normal_transfers(connection)));
+        !etcd.has_events && (has_frozen_watch || !etcd.report.watched_members.is_empty())
     }
 
     /// From the injection until the last sign of trouble, or until a healthy member first sent data.
@@ -273,24 +298,16 @@ impl Evidence<'_> {
     }
 }
 
-fn doubt_about_checks(etcd: &EtcdHistory, limits: Limits) -> Option<Problem> {
-    if etcd.is_watch_missing() && !limits.allows_offline {
-        let reason = "the service received the events of a watch before the fault, but that watch did not resume, and \
-                      --request did not notice";
-        return Some(Problem::untested("its watch did not resume", reason.into(), Some(WRITE_AND_WAIT)));
-    }
-    etcd.awaited_check.map(lacks_run_of)
-}
-
 fn lacks_run_of(option: &str) -> Problem {
     Problem::untested("a check did not run", format!("{option} gave no result while it had to succeed"), None)
 }
 
-fn summary_of_pass(report: &RoundReport, details: &EtcdRound) -> String {
+fn summary_of_pass(report: &RoundReport, details: &EtcdRound, demand: Demand) -> String {
     let seconds = |ms: f64| format!("{:.1} s", ms / 1e3);
     match (details.failover_ms, report.recovery_ms) {
         (Some(failover), _) => format!("failover after {}", seconds(failover)),
-        (None, Some(recovery)) if report.moved_to.is_none() => format!("recovered after {}", seconds(recovery)),
+        (None, _) if demand != Demand::Nothing && report.moved_to.is_none() => "worked without etcd".into(),
+        (None, Some(recovery)) if demand == Demand::Nothing => format!("recovered after {}", seconds(recovery)),
         (None, _) => format!("longest gap {}", seconds(report.longest_gap_ms)),
     }
 }

@@ -52,7 +52,8 @@ impl Evidence<'_> {
         };
         let is_long = self.trace.pauses.unpaused(streak.first, streak.last) >= QUIET
             && self.trace.count_successes(streak.first) >= QUIET_SUCCESSES;
-        if etcd.plan.demand == Demand::Nothing || etcd.is_watch_missing() || !is_long {
+        if etcd.plan.demand == Demand::Nothing || self.is_watch_missing(etcd) || etcd.left_behind.is_some() || !is_long
+        {
             return false;
         }
 
@@ -93,7 +94,7 @@ impl Evidence<'_> {
         let start = self.fault.recovery_start();
         let streak = self.trace.streak(start, self.fault.end, self.pace.stall(), self.assume);
         let is_steady = self.is_recovery_steady();
-        let is_watch_awaited = etcd.is_watch_missing() && etcd.plan.demand == Demand::Nothing;
+        let is_watch_awaited = self.is_watch_missing(etcd) && etcd.plan.demand == Demand::Nothing;
         let has_recovered = is_steady && Measured::new(&self.assuming(Assume::Worst)).recovery.is_some();
         if has_recovered && !is_watch_awaited && !self.is_recovery_undecided() {
             return true;

@@ -23,6 +23,7 @@ fn unaware(kind: DrillKind) -> Case {
         failed_check: None,
         awaited_check: None,
         has_events: false,
+        left_behind: None,
         unused: [OTHER.parse().unwrap()].into(),
         bypass: None,
         is_cut_short: false,
@@ -114,12 +115,31 @@ fn if_requests_need_no_etcd_the_services_own_traffic_must_move() {
         (3000..END).step_by(2000).fold(cached, |case, at| case.flow(Received, OTHER, at..at + 1))
     };
     let used_anyway = |etcd: &mut EtcdHistory| etcd.unused = ["10.0.0.3:7000".parse().unwrap()].into();
+    let left_behind = |etcd: &mut EtcdHistory| etcd.left_behind = Some("app (pid 7)".into());
+    let busy_watch = service(DeadHost).ok(2000..END).connection(&steadily(Tcp::Exchange(200, 2)));
     let quiet_watch = || renewing(NoQuorum).connection(&steadily(ANSWERED));
     check(vec![
         ("moves to a new member", renewing(DeadHost), Passed, "failover"),
         ("has a lease elsewhere", with(renewing(DeadProcess), used_anyway), Untested, "only from its cache"),
         ("leaves a quiet watch behind", quiet_watch(), Untested, "only from its cache"),
+        ("a helper has the traffic", with(service(DeadProcess).ok(2000..END), left_behind), Untested, "its cache"),
+        ("a frozen watch beside requests", busy_watch, Untested, "did not resume"),
         ("its watch has moved", with(quiet_watch(), |etcd| etcd.has_events = true), Passed, "failover"),
+    ]);
+}
+
+#[test]
+fn a_cancelled_stream_is_not_stuck_on_a_member_that_still_answers() {
+    let cancelled = |kind, step| {
+        let steps = [steadily(step), vec![(3000, Request)]].concat();
+        service(kind).ok(3500..END).connection(&steps)
+    };
+    check(vec![
+        ("lease", cancelled(NoQuorum, ANSWERED), Passed, "failover"),
+        ("lease in a flap", cancelled(FlapHost, ANSWERED), Passed, ""),
+        ("moved watch", with(cancelled(NoQuorum, HTTP2_EVENT), |etcd| etcd.has_events = true), Passed, "failover"),
+        ("lost watch", cancelled(NoQuorum, HTTP2_EVENT), Failed, "stuck"),
+        ("hung member", cancelled(HungProcess, ANSWERED), Failed, "stuck"),
     ]);
 }
 

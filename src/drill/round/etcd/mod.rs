@@ -11,11 +11,11 @@ mod warm_up;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 
 use self::usage::Usage;
 use self::warm_up::WarmUp;
-use super::{Execution, Shared, record_report, server_ports};
+use super::{Execution, POLL_INTERVAL, Shared, record_report, server_ports};
 use crate::cluster::Aliases;
 use crate::drill::client::{Check, Client, Overlap};
 use crate::drill::context::RoundContext;
@@ -200,7 +200,10 @@ impl State<'_> {
         let report = self.observe(&mut execution);
         let trace = execution.client.log().trace.clone();
         execution.record(&trace);
-        report
+        if execution.context.record.is_saved() || execution.context.cancel.is_cancelled() {
+            return report;
+        }
+        report.map_err(|error| anyhow!("{error:#}; --out DIR saves all output"))
     }
 
     fn observe(&mut self, execution: &mut Execution) -> Result<RoundReport> {
@@ -262,7 +265,7 @@ impl Execution<'_> {
             if is_over(self.client) {
                 return Ok(());
             }
-            anyhow::ensure!(self.context.cancel.sleep(super::POLL_INTERVAL), "interrupted");
+            ensure!(self.context.cancel.sleep(POLL_INTERVAL), "interrupted");
         }
     }
 }
@@ -361,7 +364,7 @@ impl Turns {
         self.done.extend_from_slice(&etcd.members);
 
         if etcd.was_missed && (self.has_passed || !self.pending.is_empty()) {
-            let etcd = EtcdRound { summary: "no longer in use".into(), ..etcd.clone() };
+            let etcd = EtcdRound { summary: "the service did not use it".into(), ..etcd.clone() };
             return RoundReport {
                 result: RoundResult::Skipped,
                 reasons: Vec::new(),

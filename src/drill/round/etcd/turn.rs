@@ -115,6 +115,7 @@ impl Turn<'_, '_> {
             failed_check: None,
             awaited_check: None,
             has_events: false,
+            left_behind: None,
             unused: self.endpoints(&unused),
             bypass: None,
             is_cut_short: false,
@@ -240,10 +241,15 @@ impl Turn<'_, '_> {
         if self.plan.leaves_service_alone() && !is_healed {
             etcd.bypass = sockets.unknown_server(&fault.server_ports, fault.active);
         }
-        let needs_watch_now = if self.plan.demand == Demand::Nothing { is_healed } else { !is_healed };
-        if needs_watch_now && !etcd.has_events {
-            let failing = if self.plan.demand == Demand::Failover { &etcd.report.members[..] } else { &[] };
-            etcd.has_events = sockets.has_events(fault.earliest_recovery(), &self.endpoints(failing));
+        let victims = self.endpoints(&etcd.report.members);
+        let unusable = if self.plan.demand == Demand::Failover { victims.clone() } else { BTreeSet::new() };
+        let must_work_now = if self.plan.demand == Demand::Nothing { is_healed } else { !is_healed };
+        if must_work_now {
+            let since = fault.earliest_recovery();
+            let healthy = &self.endpoints(&self.state.etcd.names()) - &unusable;
+            etcd.has_events = etcd.has_events || sockets.has_events(since, &unusable);
+            etcd.left_behind =
+                sockets.process_left_behind(&victims, &(fault.working_since..fault.requested), &healthy, since);
         }
     }
 

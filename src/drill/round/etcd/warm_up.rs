@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::{BASELINE, Turn};
-use crate::drill::judge::{FailedCheck, Observed};
+use crate::drill::judge::{FailedCheck, Observed, WRITE_AND_WAIT};
 use crate::drill::spec::Victims;
 use crate::fault::time::text;
 use crate::inject::describe_contacts;
@@ -174,10 +174,8 @@ impl Turn<'_, '_> {
         if !contacts.is_empty() {
             reason = format!("{reason}; {}", describe_contacts(&contacts));
         }
-        let hint = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits until \
-                    the service shows it";
         RoundReport {
-            hint: Some(hint.into()),
+            hint: Some(WRITE_AND_WAIT.into()),
             ..self.not_run(RoundResult::Untested, "the service does not use etcd", reason)
         }
     }

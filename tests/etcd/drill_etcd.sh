@@ -187,6 +187,39 @@ test_a_nodes_file_gives_access_and_a_namespace_can_be_the_service() {
   becomes 'n1:yes/yes n2:yes/yes n3:yes/yes'
 }
 
+# tier: slow
+test_remote_members_are_cut_off_and_restarted_by_their_commands() {
+  start_cluster
+  : >nodes.toml
+  for i in 1 2 3; do
+    # The member's command line, for its start command.
+    xargs -0 printf '%q ' <"/proc/$(cat /run/n$i.pid)/cmdline" >"/run/n$i.command"
+    cat >>nodes.toml <<END
+[nodes.n$i]
+via = "ip netns exec n$i"
+addresses = ["10.0.0.$i"]
+check = "etcd"
+commands.kill = 'kill -9 \$(cat /run/n$i.pid)'
+commands.start = 'setsid sh -c "echo \\$\\$ >/run/n$i.pid; exec \$(cat /run/n$i.command)" >/dev/null 2>&1 &'
+END
+  done
+  first=$(cat /run/n1.pid)
+  drill 0 --etcd --nodes nodes.toml --max-gap 12s --kinds no-quorum,election,all-restart --request ./works.sh -- ./agent.py
+  results_are 'no-quorum:passed election:passed all-restart:passed'
+  [ "$(cat /run/n1.pid)" != "$first" ]
+  becomes 'n1:yes/yes n2:yes/yes n3:yes/yes'
+  for i in 1 2 3; do signal KILL $i; done
+}
+
+# tier: slow
+test_with_a_url_drill_calls_sudo_itself() {
+  start_cluster
+  ends 0 as_tester playdead drill --etcd=etcd://10.0.0.2:2379 --kinds dead-process,flap-host --request ./works.sh -- ./agent.py
+  ends 4 as_tester playdead drill --etcd --request ./works.sh -- ./agent.py
+  says sudo
+  has_no_rules
+}
+
 test_bad_options_get_one_line() {
   refuses() { ends 2 playdead drill "${@:2}" && says "$1"; }
   refuses 'needs --etcd' db:1 --kinds no-quorum -- true

@@ -100,8 +100,8 @@ impl Etcd {
 
     /// All endpoints of these members.
     pub(super) fn endpoints_of(&self, names: &[String]) -> BTreeSet<SocketAddr> {
-        let named = self.members.iter().filter(|member| names.contains(&member.node.name));
-        named.flat_map(|member| member.endpoints.iter().copied()).collect()
+        let selected = self.members.iter().filter(|member| names.contains(&member.node.name));
+        selected.flat_map(|member| member.endpoints.iter().copied()).collect()
     }
 
     /// The same as the peers of a fault.

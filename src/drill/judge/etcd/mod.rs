@@ -6,9 +6,9 @@
 //! 1. An exit or a failed check fails the round, whatever else has happened.
 //! 2. Otherwise the round is untested unless the service met the failure.
 //! 3. A gap, a hang or a late error fails it, and so do errors that last after the heal.
-//! 4. Successes prove nothing without data from a healthy member, or if a watch has not resumed. If the requests never
-//!    noticed the failure and cause no traffic, the service's own traffic must have moved to another member.
+//! 4. Successes prove nothing without data from a healthy member, or if a watch has not resumed.
 
+mod doubts;
 mod failures;
 mod strip;
 mod timing;
@@ -17,18 +17,16 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+pub(in crate::drill) use self::doubts::WRITE_AND_WAIT;
+use self::doubts::lacks_run_of;
 use super::activity::{Connection, TimedExchange};
 use super::measured::Measured;
 use super::overdue::stuck_connections;
-use super::usage::has_unrequested_messages;
 use super::verdict::Findings;
 use super::{Evidence, MARGIN, ms};
 use crate::drill::spec::{Action, Demand, EtcdPlan, Victims};
-use crate::fault::time::text;
-use crate::inject::{Flow, Verdict};
+use crate::inject::Flow;
 use crate::record::{EtcdRound, EvidenceKind, RoundReport, RoundResult};
-
-pub(in crate::drill) const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits until the service shows it";
 
 /// What a round of `--etcd` knows beyond the service's results and sockets.
 #[derive(Debug, Clone)]
@@ -160,58 +158,6 @@ impl Evidence<'_> {
         self.doubt_about_failover(etcd, measured).or(recovery).or_else(|| self.doubt_about_checks(etcd))
     }
 
-    /// Why the failure may not have reached the service.
-    fn doubt_about_failure(&self, etcd: &EtcdHistory, measured: &Measured) -> Option<Problem> {
-        let reasons = self.untested(None, self.fault.missed_error.as_ref());
-        if !reasons.is_empty() {
-            let hint = self.fault.missed_error.as_ref().and(self.untested_hint(None));
-            return Some(Problem { reasons, hint, ..Problem::untested("inconclusive", String::new(), None) });
-        }
-        if let Err(health) = &etcd.confirmed {
-            let reason = format!("the health checks did not confirm the failure: {health}");
-            return Some(Problem::untested("the failure was not confirmed", reason, None));
-        }
-        if let Some(server) = etcd.bypass {
-            let reason = format!("the service received data from {server}, which is not a known address of a member");
-            return Some(Problem::untested(
-                "reached an unknown address",
-                reason,
-                Some("add that address to its member in a nodes file"),
-            ));
-        }
-        if self.is_missed(etcd, measured) {
-            let reason = format!("the service did not use {} during the failure", etcd.victims());
-            let problem = Problem::untested("the failure did not affect the service", reason, Some(WRITE_AND_WAIT));
-            let has_worked = self.failure_under_fault(etcd).is_none() && measured.reported_recovery.is_some();
-            return Some(Problem { is_harmless_miss: has_worked, ..problem });
-        }
-        None
-    }
-
-    fn is_missed(&self, etcd: &EtcdHistory, measured: &Measured) -> bool {
-        let has_hits = etcd.plan.fault_of_service().is_none() || self.fault.evidence.verdict() != Verdict::Untested;
-        !(has_hits && self.has_met_failure(etcd, measured))
-    }
-
-    /// What the service's own results and sockets show. The traffic of members and checks is not among them.
-    fn has_met_failure(&self, etcd: &EtcdHistory, measured: &Measured) -> bool {
-        let fault = self.fault;
-        // An election affects every member, and its round starts only if the service uses one.
-        if self.has_sent_to_peer_during_fault() || etcd.plan.victims == Victims::Leader {
-            return true;
-        }
-        if etcd.plan.fault_of_service().is_none() {
-            let mut connections = self.sockets.connections.iter();
-            return connections.any(|one| one.first_seen <= fault.injected && one.last_established >= fault.requested);
-        }
-        let is_stuck = !self.limits_during_fault().overdue(&self.stalls_during_fault()).is_empty();
-        self.has_reacted(measured) || is_stuck
-    }
-
-    fn has_reacted(&self, measured: &Measured) -> bool {
-        measured.has_error_during_fault || measured.silence > self.pace.stall()
-    }
-
     /// The data that can have provided a success under the fault.
     fn data_from_healthy(&self) -> impl DoubleEndedIterator<Item = &TimedExchange> {
         let fault = self.fault;
@@ -219,45 +165,6 @@ impl Evidence<'_> {
             let is_healthy = !timed.exchange.is_peer || fault.kind.leaves_peer_usable();
             is_healthy && timed.before > fault.active && timed.after < fault.ended()
         })
-    }
-
-    /// Why the successes under the fault may have come from a cache.
-    fn doubt_about_failover(&self, etcd: &EtcdHistory, measured: &Measured) -> Option<Problem> {
-        if etcd.plan.demand == Demand::Nothing || self.limits.allows_offline {
-            return None;
-        }
-        let limit = self.limits.gap?;
-        let reason = match self.longest_time_without(self.data_from_healthy(), self.fault.active) {
-            None => "received no data from a healthy member".into(),
-            Some(time) if time > limit + MARGIN => format!("received no data from a healthy member for {}", text(time)),
-            Some(time) if time > self.pace.stall() && !self.has_reacted(measured) && !self.has_traffic_moved(etcd) => {
-                format!("nothing shows that its work has moved away from {}", etcd.victims())
-            }
-            Some(_) if self.has_reacted(measured) || etcd.has_events => return None,
-            Some(_) => format!("{} received no data from a healthy member", etcd.left_behind.as_ref()?),
-        };
-        let reason = format!("the service kept answering, but {reason} (--allow-offline accepts that)");
-        Some(Problem::untested("answered only from its cache", reason, Some(WRITE_AND_WAIT)))
-    }
-
-    fn doubt_about_checks(&self, etcd: &EtcdHistory) -> Option<Problem> {
-        if self.is_watch_missing(etcd) && !self.limits.allows_offline {
-            let reason = "the service received the events of a watch before the fault, but that watch did not resume, and \
-                      --request did not notice";
-            return Some(Problem::untested("its watch did not resume", reason.into(), Some(WRITE_AND_WAIT)));
-        }
-        etcd.awaited_check.map(lacks_run_of)
-    }
-
-    /// The evidence for a failover if the requests do not need etcd. Data from a member that was in use anyway may be
-    /// a lease or a ping, and a connection that stays with the failed member may be a watch.
-    fn has_traffic_moved(&self, etcd: &EtcdHistory) -> bool {
-        if etcd.plan.demand != Demand::Failover || !etcd.is_victim_in_use() || etcd.has_events {
-            return true;
-        }
-        let mut sources = self.data_from_healthy().map(|timed| timed.exchange.contact.endpoint);
-        let has_new_member = etcd.unused.is_empty() || sources.any(|source| etcd.unused.contains(&source));
-        has_new_member && self.kept_connections(etcd).next().is_none()
     }
 
     /// The connections that the service has held to its failed member throughout. Each may be a watch.
@@ -277,14 +184,6 @@ impl Evidence<'_> {
         still_answers && (etcd.has_events || !self.is_stream(connection))
     }
 
-    /// Whether a watch had events before the fault and has none now. One that shares its connection with requests is
-    /// harder to recognize, so it counts only if that connection has stayed with the failed member.
-    fn is_watch_missing(&self, etcd: &EtcdHistory) -> bool {
-        let mut kept = self.kept_connections(etcd);
-        let has_frozen_watch = kept.any(|connection| has_unrequested_messages(self.normal_transfers(connection)));
-        !etcd.has_events && (has_frozen_watch || !etcd.report.watched_members.is_empty())
-    }
-
     /// From the injection until the last sign of trouble, or until a healthy member first sent data.
     fn failover_time(&self, etcd: &EtcdHistory) -> Option<Duration> {
         if etcd.plan.demand != Demand::Failover || !etcd.is_victim_in_use() {
@@ -296,10 +195,6 @@ impl Evidence<'_> {
         let working_since = streak.map(|streak| streak.first).or(last_error).unwrap_or_default();
         Some(self.since_injection(first_data.max(working_since)))
     }
-}
-
-fn lacks_run_of(option: &str) -> Problem {
-    Problem::untested("a check did not run", format!("{option} gave no result while it had to succeed"), None)
 }
 
 fn summary_of_pass(report: &RoundReport, details: &EtcdRound, demand: Demand) -> String {

@@ -4,6 +4,7 @@
 //! `warm_up` waits for a steady cluster and a working service, `turn` holds and heals one failure, and `failure` applies
 //! it to the members.
 
+mod checks;
 mod failure;
 mod turn;
 mod usage;

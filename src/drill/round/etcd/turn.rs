@@ -8,7 +8,7 @@ use anyhow::Result;
 
 use super::Turn;
 use super::warm_up::Ready;
-use crate::drill::judge::{Assume, EtcdHistory, Evidence, FailedCheck, FaultHistory, Pace};
+use crate::drill::judge::{Assume, EtcdHistory, Evidence, FaultHistory, Pace};
 use crate::drill::spec::{Action, Demand, Limits, Victims};
 use crate::inject::FaultEvidence;
 use crate::linux::snapshot::Snapshot;
@@ -16,14 +16,6 @@ use crate::record::{EtcdRound, RoundReport, RoundResult};
 
 /// Limits how often the judge is asked.
 const JUDGE_INTERVAL: Duration = Duration::from_millis(50);
-
-/// What the new runs of a check have shown.
-#[derive(Default)]
-pub(super) struct CheckResult {
-    pub(super) failed: Option<FailedCheck>,
-    /// Whether a run that counts has ended, and no failure is waiting to be judged.
-    has_counted_run: bool,
-}
 
 impl Turn<'_, '_> {
     /// Returns `None` if the round must start again.
@@ -182,8 +174,7 @@ impl Turn<'_, '_> {
     }
 
     fn note_return(&mut self, victims: &[String], healed: Instant) {
-        let is_real = self.plan.fault_of_service().is_none();
-        if is_real {
+        if self.plan.fault_of_service().is_none() {
             self.state.disturbed = Instant::now();
         }
         self.state.usage.forget_before(victims, healed);
@@ -207,7 +198,7 @@ impl Turn<'_, '_> {
 
     /// A script whose write has failed for lack of a quorum may wait for that write forever.
     fn restart_request_after_outage(&mut self) {
-        let client = &mut self.execution.client;
+        let client = &mut *self.execution.client;
         if self.plan.fault_of_service().is_none()
             && let Some(started) = client.request_running_since()
             && self.state.health.has_regained_quorum(started)
@@ -226,18 +217,9 @@ impl Turn<'_, '_> {
             etcd.confirmed = confirmed.map(|at| at - start).ok_or_else(|| health.summary());
         }
 
-        let always = self.judge_always(Some(start + fault.earliest_recovery()));
-        let when_alone = self.judge_when_alone(start + fault.planned_end);
-        let has_quorum = is_healed || self.plan.action != Action::Restart;
-        etcd.failed_check = etcd.failed_check.take().or(always.failed).or(when_alone.failed);
-        let client = &self.execution.client;
-        etcd.awaited_check = match (&client.always, &client.when_alone) {
-            (Some(check), _) if has_quorum && !always.has_counted_run => Some(check.option),
-            (_, Some(check)) if self.plan.leaves_service_alone() && !when_alone.has_counted_run => Some(check.option),
-            _ => None,
-        };
+        self.update_checks(fault, etcd);
 
-        let sockets = &client.log().sockets;
+        let sockets = &self.execution.client.log().sockets;
         if self.plan.leaves_service_alone() && !is_healed {
             etcd.bypass = sockets.unknown_server(&fault.server_ports, fault.active);
         }
@@ -251,43 +233,6 @@ impl Turn<'_, '_> {
             etcd.left_behind =
                 sockets.process_left_behind(&victims, &(fault.working_since..fault.requested), &healthy, since);
         }
-    }
-
-    /// Judges the runs of `--always` in order, each once a later health check has ended. A failure counts only if etcd
-    /// had a quorum throughout the run.
-    pub(super) fn judge_always(&mut self, counts_from: Option<Instant>) -> CheckResult {
-        let mut result = CheckResult::default();
-        let Some(check) = &self.execution.client.always else { return result };
-        let health = self.state.health;
-        for run in &check.runs[self.state.judged_runs..] {
-            let Some(had_quorum) = health.had_quorum(run.start, run.end) else { break };
-            self.state.judged_runs += 1;
-            if had_quorum && let Some(message) = run.failure.clone() {
-                let at = run.end - self.execution.client.log().start;
-                result.failed = Some(FailedCheck { option: check.option, at, message });
-                break;
-            }
-        }
-
-        let judged = check.runs[..self.state.judged_runs].iter().rev();
-        let mut recent = judged.take_while(|run| counts_from.is_some_and(|from| run.start > from));
-        let is_failure_pending = check.runs[self.state.judged_runs..].iter().any(|run| run.failure.is_some());
-        result.has_counted_run =
-            !is_failure_pending && recent.any(|run| health.had_quorum(run.start, run.end) == Some(true));
-        result
-    }
-
-    /// The run that is going on at `planned_end` must end too, because it may hang.
-    fn judge_when_alone(&self, planned_end: Instant) -> CheckResult {
-        let client = &self.execution.client;
-        let Some(check) = client.when_alone.as_ref().filter(|_| self.plan.leaves_service_alone()) else {
-            return CheckResult::default();
-        };
-        let failed = check.runs.iter().find_map(|run| {
-            let message = run.failure.clone()?;
-            Some(FailedCheck { option: check.option, at: run.end - client.log().start, message })
-        });
-        CheckResult { failed, has_counted_run: check.runs.iter().any(|run| run.end >= planned_end) }
     }
 
     fn endpoints(&self, members: &[String]) -> BTreeSet<SocketAddr> {

@@ -22,7 +22,7 @@ pub(super) struct Ready {
 }
 
 pub(super) enum WarmUp {
-    Ready(Ready),
+    Ready(Box<Ready>),
     /// The turn cannot go on to its fault.
     Ended(Box<RoundReport>),
 }
@@ -54,7 +54,7 @@ impl Turn<'_, '_> {
         if used.members_in_use.is_empty() && self.plan.victims != Victims::All {
             return Ok(WarmUp::Ended(self.report_no_use().into()));
         }
-        Ok(WarmUp::Ready(Ready { working_since, leader, used }))
+        Ok(WarmUp::Ready(Ready { working_since, leader, used }.into()))
     }
 
     fn wait_for_steady_cluster(&mut self) -> Result<Option<String>> {

@@ -63,7 +63,7 @@ pub(crate) struct DrillArgs {
     ///
     /// Each round gets its own `--scope command`, so the fault must be in the namespace where COMMAND runs. The clients
     /// must not bind the same port or share data. Cannot be used with --request or another scope.
-    #[arg(short, long, value_name = "N")]
+    #[arg(short, long, value_name = "N", hide_short_help = true)]
     pub(crate) jobs: Option<NonZeroUsize>,
     /// Failures to test, e.g. dead-host,power-cycle.
     ///

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::report::{indented, result, sections};
+use super::details::{indented, sections};
 use crate::drill::Limits;
 use crate::record::{EtcdRound, RoundReport, RoundResult, line};
 use crate::render::table;
@@ -60,8 +60,9 @@ fn row(round: &RoundReport) -> [String; 4] {
         [member] => member.clone(),
         _ => "all".into(),
     };
+    let result = describe_result(round.result, &etcd);
     let strip = if etcd.each_second.is_empty() { "-".into() } else { etcd.each_second };
-    [round.kind.into(), line(&member), strip, line(&result(round))]
+    [round.kind.into(), line(&member), strip, line(&result)]
 }
 
 /// The result with its summary.

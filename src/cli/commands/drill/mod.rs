@@ -1,5 +1,6 @@
 //! `playdead drill`: builds the drill, runs it and reports its progress.
 
+mod details;
 mod etcd;
 mod etcd_report;
 mod options;

@@ -5,22 +5,21 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
+use super::details::{indented, sections};
 use super::etcd_report::{EtcdSummary, describe_result};
 use super::options::DEFAULT_LIMIT;
 use crate::cli::logging;
 use crate::drill::Limits;
 use crate::mask::mask;
-use crate::record::{Event, FORMAT, RoundReport, RoundResult, RunResult, Stamped, line, truncate, wrapped};
+use crate::record::{Event, FORMAT, RoundReport, RoundResult, RunResult, Stamped, line, truncate};
 use crate::recorded_run::Ended;
 use crate::render;
 use crate::render::table;
 
-const COLUMNS: usize = 100;
 /// Width left for the error message column.
 const MESSAGE_CHARS: usize = 29;
 /// An error this soon after the client has closed its connection is the report of that.
 const SAME_EVENT_MS: f64 = 500.0;
-const INDENT: &str = "  ";
 
 pub(super) struct Report<'a> {
     pub(super) ended: &'a Ended,
@@ -185,30 +184,9 @@ fn row(round: &RoundReport) -> [String; 6] {
     ]
 }
 
-/// One section for each round with details. Rounds with the same details share it.
-pub(super) fn sections(rounds: &[&RoundReport], details: fn(&RoundReport) -> String) -> Vec<String> {
-    let mut sections: Vec<(Vec<&str>, String)> = Vec::new();
-    for (kind, text) in rounds.iter().map(|round| (round.kind, details(round))).filter(|(_, text)| !text.is_empty()) {
-        match sections.iter_mut().find(|(_, other)| *other == text) {
-            Some((kinds, _)) => kinds.push(kind),
-            None => sections.push((vec![kind], text)),
-        }
-    }
-    sections.into_iter().map(|(kinds, text)| format!("{}:\n{text}", kinds.join(", "))).collect()
-}
-
 fn details(round: &RoundReport) -> String {
     let is_hidden = |error: &&String| error.chars().count() > MESSAGE_CHARS || !round.stuck.is_empty();
     let error = round.first_error.as_ref().filter(|error| is_hidden(error) && Some(*error) != round.exited.as_ref());
     let error = error.map(|error| format!("first error: {error}"));
     indented(round.reasons.iter().cloned().chain(error).chain(round.remarks()).collect())
-}
-
-pub(super) fn indented(details: Vec<String>) -> String {
-    let mut text = String::new();
-    for detail in details {
-        let lines = wrapped(&line(&detail), COLUMNS - 2 * INDENT.len());
-        text.extend([INDENT, &lines.join(&format!("\n{INDENT}{INDENT}")), "\n"]);
-    }
-    text
 }

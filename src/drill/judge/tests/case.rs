@@ -250,7 +250,7 @@ impl Case {
         self.evidence(&trace, &sockets).may_heal_service()
     }
 
-    pub(super) fn is_service_settled_at(mut self, now: u64) -> bool {
+    pub(super) fn would_end_at(mut self, now: u64) -> bool {
         self.fault.end = ms(now);
         self.events.retain(|(at, _)| *at <= now);
         let trace = self.trace();

@@ -95,9 +95,9 @@ fn successes_without_evidence_are_untested() {
         ("one reply, then the cache", cached().flow(Received, OTHER, 2500..2501), Untested, "only from its cache"),
         ("allowed cache", cached().with(|case| case.limits.allows_offline = true), Passed, ""),
         ("isolated member", service(NoQuorum).lines(2000..END).flow(Received, PEER, 2000..END), Untested, "cache"),
-        ("no hits", working(DeadHost).with(no_hits), Untested, "did not meet"),
-        ("never tried the member", unaware(DeadHost).ok(2000..END), Untested, "did not meet"),
-        ("not connected", unaware(NoQuorum).ok(2000..END), Untested, "did not meet"),
+        ("no hits", working(DeadHost).with(no_hits), Untested, "did not affect"),
+        ("never tried the member", unaware(DeadHost).ok(2000..END), Untested, "did not affect"),
+        ("not connected", unaware(NoQuorum).ok(2000..END), Untested, "did not affect"),
         ("connected", unaware(NoQuorum).ok(2000..END).connection(&steadily(ANSWERED)), Passed, "failover"),
         ("on a follower", unaware(Election).ok(2000..END).with(no_hits), Passed, ""),
         ("unconfirmed", with(working(Election), |etcd| etcd.confirmed = Err("x".into())), Untested, "not confirmed"),
@@ -154,12 +154,10 @@ fn only_a_turn_in_which_the_service_worked_can_be_skipped() {
 #[test]
 fn errors_that_return_after_the_heal_need_a_longer_recovery() {
     let recovering = || service(AllRefused).errors(2100..12_000).ok(12_100..END);
-    assert!(recovering().is_service_settled_at(13_500));
-    assert!(!recovering().error(12_550).is_service_settled_at(14_500));
-    assert!(recovering().error(12_550).is_service_settled_at(18_000));
-    assert!(
-        !service(AllRefused).ok_every(600, 12_100..END).with(|case| case.period = 600).is_service_settled_at(13_500)
-    );
+    assert!(recovering().would_end_at(13_500));
+    assert!(!recovering().error(12_550).would_end_at(14_500));
+    assert!(recovering().error(12_550).would_end_at(18_000));
+    assert!(!service(AllRefused).ok_every(600, 12_100..END).with(|case| case.period = 600).would_end_at(13_500));
 }
 
 #[test]
@@ -203,7 +201,7 @@ fn a_failed_round_names_the_stuck_connection_and_the_cure() {
 fn a_fault_ends_early_only_on_a_verdict() {
     let moved = |kind| service(kind).ok(3000..END);
     let open = steadily(ANSWERED);
-    for (name, case, now, is_over) in [
+    let rows = vec![
         ("has moved", moved(DeadHost), 8500, true),
         ("too soon", moved(DeadHost), 7500, false),
         ("after an error", moved(DeadHost).error(4050), 8500, false),
@@ -220,7 +218,8 @@ fn a_fault_ends_early_only_on_a_verdict() {
         ("failed check", with(service(AllRefused), failed_check), 4100, true),
         ("awaited check", with(service(AllRefused), |etcd| etcd.awaited_check = Some("--when-alone")), 13_000, false),
         ("errors may return", moved(DeadHost).error(2200).error(6900).connection(&open), 12_500, false),
-    ] {
+    ];
+    for (name, case, now, is_over) in rows {
         assert_eq!(case.would_heal_service_at(now), is_over, "{name}");
     }
 }

@@ -48,13 +48,13 @@ test_one_command_runs_the_service_in_a_lab_as_the_caller_and_removes_the_lab() {
   sudoers 'ALL ALL=(ALL) NOPASSWD: ALL'
   # A nodes file that is only found does not name the cluster.
   echo 'nodes.a = { addresses = ["10.9.9.9"], check = "etcd" }' >playdead.toml
-  ends 0 as_tester sudo "$PLAYDEAD" drill --etcd --kinds dead-process --request ./works.sh --out /tmp/record -- \
+  ends 0 as_tester sudo "$PLAYDEAD" drill --etcd --kinds dead-process --request ./works.sh --out record -- \
     sh -c 'echo "$(id -u) $ETCD_ENDPOINTS $ETCDCTL_ENDPOINTS"; exec ./agent.py'
   says 'the service' 'EACH SECOND' 'ok, failover after' 'drill: passed'
   endpoints=10.77.0.11:2379,10.77.0.12:2379,10.77.0.13:2379
-  grep -rqF "$(as_tester id -u) $endpoints $endpoints" /tmp/record
-  grep -q 'name="2 dead-process"' /tmp/record/junit.xml
-  grep -q '2 dead-process' /tmp/record/timeline.svg
+  grep -rqF "$(as_tester id -u) $endpoints $endpoints" record
+  grep -q 'name="2 dead-process"' record/junit.xml
+  grep -q '2 dead-process' record/timeline.svg
   has_no_lab
 }
 
@@ -85,10 +85,10 @@ test_a_service_or_a_check_that_does_not_work_without_a_fault_is_an_error() {
 test_the_sound_agent_passes_every_round() {
   # This request waits even if its write has failed.
   sed -i 's/ || exit$//' works.sh
-  drill 0 --etcd --max-gap 9s "${checks[@]}" --when-alone ./has-no-lock.sh -- sh -c 'echo >>/tmp/starts; exec ./agent.py'
+  drill 0 --etcd --max-gap 9s "${checks[@]}" --when-alone ./has-no-lock.sh -- sh -c 'echo >>/run/starts; exec ./agent.py'
   holds '[.rounds[1:][] | select(.result == "passed") | .kind] | unique | length == 10'
   holds '.rounds[1] | .members == ["etcd1"] and (.each_second | test("^[.x]+\\|[.x]+\\|[.x]+$"))'
-  [ "$(wc -l </tmp/starts)" = 1 ]
+  [ "$(wc -l </run/starts)" = 1 ]
 }
 
 # tier: slow
@@ -107,11 +107,11 @@ test_an_agent_without_timeouts_fails_only_when_its_member_is_silent() {
 
 # tier: slow
 test_an_agent_that_requires_no_leader_fails_without_a_quorum() {
-  checks=(--request 'echo $ETCDCTL_ENDPOINTS >>/tmp/endpoints; ./works.sh')
+  checks=(--request 'echo $ETCDCTL_ENDPOINTS >>/run/endpoints; ./works.sh')
   with_defect no-leader-requirement no-quorum
   results_are 'no-quorum:failed'
   holds '.rounds[1].hint | test("WithRequireLeader")'
-  [ "$(tail -1 /tmp/endpoints)" = 10.77.0.12:2379,10.77.0.13:2379 ]
+  [ "$(tail -1 /run/endpoints)" = 10.77.0.12:2379,10.77.0.13:2379 ]
 }
 
 # tier: slow

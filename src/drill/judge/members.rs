@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::activity::{Activity, TimedExchange};
+use super::activity::{Activity, Connection, TimedExchange};
 use super::usage::{has_unrequested_messages, is_stream};
 use crate::inject::Flow;
 
@@ -14,6 +14,20 @@ const HANDSHAKE: Duration = Duration::from_millis(500);
 
 /// A shorter connection is that of one request, whose handshake can look like events.
 const LASTING: Duration = Duration::from_secs(1);
+
+/// The few renewals of a slow lease can look like a stream by chance, so only frequent events show a watch.
+const MAX_EVENT_INTERVAL: Duration = Duration::from_millis(1500);
+
+impl Connection {
+    /// Whether messages that the client had not asked for arrived throughout this time.
+    pub(super) fn has_frequent_events(&self, since: Duration, until: Duration) -> bool {
+        let mut times = vec![since];
+        times.extend(self.receipts.iter().filter(|at| (since..until).contains(at)));
+        times.push(until);
+        let is_frequent = times.windows(2).all(|pair| pair[1].saturating_sub(pair[0]) <= MAX_EVENT_INTERVAL);
+        is_frequent && has_unrequested_messages(self.transfers(since, until))
+    }
+}
 
 impl Activity {
     /// When each endpoint last sent data, apart from the handshake of a connection that has stayed open.
@@ -39,10 +53,12 @@ impl Activity {
         established.map(|connection| connection.last.tcp.remote).collect()
     }
 
-    /// The endpoints whose open connections have carried a stream after `since`.
+    /// The endpoints whose open connections have carried a stream of frequent events after `since`.
     pub(in crate::drill) fn stream_sources(&self, since: Duration) -> BTreeSet<SocketAddr> {
         let now = self.last_sample();
-        let streams = self.open_connections().filter(|connection| is_stream(connection.transfers(since, now)));
+        let streams = self
+            .open_connections()
+            .filter(|one| is_stream(one.transfers(since, now)) && one.has_frequent_events(since, now));
         streams.map(|connection| connection.last.tcp.remote).collect()
     }
 

@@ -87,7 +87,7 @@ impl Activity {
 }
 
 impl Evidence<'_> {
-    pub(super) fn normal_transfers<'c>(&self, connection: &'c Connection) -> &'c [Transfer] {
+    fn normal_transfers<'c>(&self, connection: &'c Connection) -> &'c [Transfer] {
         connection.transfers(self.fault.working_since, self.fault.requested)
     }
 

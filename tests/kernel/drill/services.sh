@@ -100,6 +100,6 @@ test_a_service_that_uses_its_server_rarely_fails_over_but_not_through_a_bystande
 # tier: slow
 test_a_slow_request_command_does_not_pile_up() {
   drill 0 --down 5s --notice-within 5s --recover-within 5s --kinds dead-process \
-    --request 'flock /tmp/cpu sleep .5; curl -fs localhost:8000/orders' -- stand-in web 10.0.0.1 --timeout 0.7
+    --request 'flock cpu sleep .5; curl -fs localhost:8000/orders' -- stand-in web 10.0.0.1 --timeout 0.7
   each_fault '.result == "passed" and (.hung | not) and .errors > 0'
 }

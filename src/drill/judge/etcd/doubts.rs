@@ -5,7 +5,6 @@
 
 use super::{EtcdHistory, Problem};
 use crate::drill::judge::measured::Measured;
-use crate::drill::judge::usage::has_unrequested_messages;
 use crate::drill::judge::{Evidence, MARGIN};
 use crate::drill::spec::{Demand, Victims};
 use crate::fault::time::text;
@@ -108,7 +107,7 @@ impl Evidence<'_> {
     /// harder to recognize, so it counts only if that connection has stayed with the failed member.
     pub(super) fn is_watch_missing(&self, etcd: &EtcdHistory) -> bool {
         let mut kept = self.kept_connections(etcd);
-        let has_frozen_watch = kept.any(|connection| has_unrequested_messages(self.normal_transfers(connection)));
+        let has_frozen_watch = kept.any(|connection| self.had_frequent_events(connection));
         !etcd.has_events && (has_frozen_watch || !etcd.report.watched_members.is_empty())
     }
 }

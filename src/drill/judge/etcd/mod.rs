@@ -181,7 +181,12 @@ impl Evidence<'_> {
     pub(super) fn may_be_abandoned(&self, connection: &Connection) -> bool {
         let Some(etcd) = &self.fault.etcd else { return false };
         let still_answers = matches!(etcd.plan.action, Action::Isolate | Action::Flap(_));
-        still_answers && (etcd.has_events || !self.is_stream(connection))
+        let is_watch = self.is_stream(connection) && self.had_frequent_events(connection);
+        still_answers && (etcd.has_events || !is_watch)
+    }
+
+    fn had_frequent_events(&self, connection: &Connection) -> bool {
+        connection.has_frequent_events(self.fault.working_since, self.fault.requested)
     }
 
     /// From the injection until the last sign of trouble, or until a healthy member first sent data.

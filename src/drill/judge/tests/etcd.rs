@@ -103,7 +103,7 @@ fn successes_without_evidence_are_untested() {
         ("unconfirmed", with(working(Election), |etcd| etcd.confirmed = Err("x".into())), Untested, "not confirmed"),
         ("lost watch", with(working(DeadProcess), lost_watch), Untested, "did not resume"),
         ("no check", with(working(DeadHost), |etcd| etcd.awaited_check = Some("--always")), Untested, "did not run"),
-        ("bypass", with(working(AllSilent), |etcd| etcd.bypass = OTHER.parse().ok()), Untested, "not cut off"),
+        ("bypass", with(working(AllSilent), |etcd| etcd.bypass = OTHER.parse().ok()), Untested, "unknown address"),
     ]);
     assert_hint(&cached().judge(), "writes a key");
 }
@@ -134,8 +134,11 @@ fn a_cancelled_stream_is_not_stuck_on_a_member_that_still_answers() {
         let steps = [steadily(step), vec![(3000, Request)]].concat();
         service(kind).ok(3500..END).connection(&steps)
     };
+    let slow_lease = service(NoQuorum).ok(3500..END).connection(&[(100, HTTP2_EVENT), (1900, HTTP2_EVENT)]);
+    let slow_lease = slow_lease.with(|case| case.fault.working_since = ms(50));
     check(vec![
         ("lease", cancelled(NoQuorum, ANSWERED), Passed, "failover"),
+        ("slow lease that looks like a stream", slow_lease, Passed, "failover"),
         ("lease in a flap", cancelled(FlapHost, ANSWERED), Passed, ""),
         ("moved watch", with(cancelled(NoQuorum, HTTP2_EVENT), |etcd| etcd.has_events = true), Passed, "failover"),
         ("lost watch", cancelled(NoQuorum, HTTP2_EVENT), Failed, "stuck"),

@@ -139,6 +139,10 @@ test_answers_from_a_cache_are_untested_although_a_check_uses_etcd() {
     ./agent.py --defect pinned
   results_are 'dead-process:untested no-quorum:untested'
   holds '.rounds[1].hint | test("writes a key")'
+  # The lease moves, but the quiet watch keeps polling the isolated member.
+  drill 3 --etcd --max-gap 3s --kinds no-quorum --request 'curl -f 127.0.0.1:8000' -- \
+    ./agent.py --defect no-leader-requirement
+  results_are 'no-quorum:untested'
 }
 
 # tier: slow

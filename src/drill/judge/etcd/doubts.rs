@@ -8,7 +8,7 @@ use crate::drill::judge::measured::Measured;
 use crate::drill::judge::{Evidence, MARGIN};
 use crate::drill::spec::{Demand, Victims};
 use crate::fault::time::text;
-use crate::inject::Verdict;
+use crate::inject::{Flow, Verdict};
 
 pub(in crate::drill) const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits until the service shows it";
 
@@ -100,7 +100,13 @@ impl Evidence<'_> {
         }
         let mut sources = self.data_from_healthy().map(|timed| timed.exchange.contact.endpoint);
         let has_new_member = etcd.unused.is_empty() || sources.any(|source| etcd.unused.contains(&source));
-        has_new_member && self.kept_connections(etcd).next().is_none()
+        has_new_member && self.kept_connections(etcd).next().is_none() && !self.still_polls_victim()
+    }
+
+    /// A quiet watch can stay with a member that still answers, and open a new connection for each poll.
+    fn still_polls_victim(&self) -> bool {
+        let late = self.fault.injected + self.limits.gap.unwrap_or_default()..self.fault.ended();
+        self.sockets.exchanges(Flow::Received).any(|timed| timed.exchange.is_peer && late.contains(&timed.before))
     }
 
     /// Whether a watch had events before the fault and has none now. One that shares its connection with requests is

@@ -239,9 +239,12 @@ test_a_patroni_replica_must_replicate() {
   primary=$(leader)
   replica=n$((${primary#n} % 3 + 1))
   sql() { ip netns exec "$1" psql -h 127.0.0.1 -U postgres -Atc "$2"; }
+  # The reason and the exit code come from one check, because the replica may change between two.
   fails_with() {
-    playdead quorum --nodes nodes.toml | grep "^$replica .*no: $1" >/dev/null &&
-      ends 3 playdead quorum --nodes nodes.toml --wait 1ms
+    local code=0
+    said=$(playdead quorum --nodes nodes.toml --wait 1ms 2>&1) || code=$?
+    grep "^$replica .*no: $1" <<<"$said" || return
+    [ "$code" = 3 ] || fail "quorum exits with $code instead of 3: $said"
   }
 
   # A pause does not survive a restart, and Patroni may still restart a new replica.

@@ -1,14 +1,12 @@
 //! Cancels a scenario when a signal arrives.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 
-use crate::linux::thread::start;
+use crate::linux::thread::{lock, start};
 
 /// Interval between checks for cancellation.
 const POLL: Duration = Duration::from_millis(5);
@@ -16,9 +14,15 @@ const POLL: Duration = Duration::from_millis(5);
 /// Whether a scenario has been cancelled. A second cancellation also stops waiting for the cleanup.
 #[derive(Clone)]
 pub(crate) struct CancelToken {
-    asked: Arc<AtomicU8>,
+    asked: Arc<Requests>,
     /// The number of requests that cancels this token.
     needed: u8,
+}
+
+#[derive(Default)]
+struct Requests {
+    count: Mutex<u8>,
+    has_grown: Condvar,
 }
 
 pub(crate) struct CancelOnDrop<'a>(&'a CancelToken);
@@ -41,9 +45,9 @@ impl CancelToken {
 
     /// Requests cancellation.
     pub(crate) fn cancel(&self) {
-        if !self.second().is_cancelled() {
-            self.asked.fetch_add(1, Ordering::Relaxed);
-        }
+        let mut count = lock(&self.asked.count);
+        *count = count.saturating_add(1);
+        self.asked.has_grown.notify_all();
     }
 
     /// Cancels when the result is dropped, so that a scoped thread also ends after a panic.
@@ -52,15 +56,13 @@ impl CancelToken {
     }
 
     pub(crate) fn is_cancelled(&self) -> bool {
-        self.asked.load(Ordering::Relaxed) >= self.needed
+        *lock(&self.asked.count) >= self.needed
     }
 
     /// Sleeps. Returns false if the token was cancelled meanwhile.
     pub(crate) fn sleep(&self, time: Duration) -> bool {
-        let until = Instant::now() + time;
-        while !self.is_cancelled() && Instant::now() < until {
-            thread::sleep(POLL.min(until.saturating_duration_since(Instant::now())));
-        }
+        let count = lock(&self.asked.count);
+        drop(self.asked.has_grown.wait_timeout_while(count, time, |count| *count < self.needed));
         !self.is_cancelled()
     }
 

@@ -10,8 +10,10 @@ use crate::cluster::Snapshot;
 use crate::drill::spec::Action;
 use crate::linux::thread::lock;
 
-/// The pause between two health checks.
-const INTERVAL: Duration = Duration::from_millis(400);
+const MIN_PAUSE: Duration = Duration::from_millis(400);
+const MAX_PAUSE: Duration = Duration::from_secs(3);
+/// On a slow machine the checks would starve the service, so the pause is this many times as long as a check.
+const PAUSE_FACTOR: u32 = 5;
 
 #[derive(Default)]
 pub(in crate::drill) struct HealthLog(Mutex<Vec<HealthCheck>>);
@@ -39,8 +41,10 @@ pub(in crate::drill) fn watch_health(etcd: &Etcd, log: &HealthLog, stop: &Cancel
             Ok(snapshot) => HealthCheck::of(start, &snapshot),
             Err(error) => HealthCheck::unknown(start, format!("{error:#}")),
         };
+        // A check of an unhealthy cluster mostly waits for timeouts, which costs nothing.
+        let work = if check.is_healthy { start.elapsed() } else { Duration::ZERO };
         lock(&log.0).push(check);
-        if !stop.sleep(INTERVAL) {
+        if !stop.sleep((work * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE)) {
             return;
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use super::departures::Departures;
 use crate::error::Missing;
@@ -10,7 +10,7 @@ use crate::fault::{ControlGroup, Feature, Note, ProgramScope};
 use crate::inject::netns::kernel;
 use crate::inject::scope::{Program, with_descendants};
 use crate::linux::netns::NetNs;
-use crate::linux::process::cgroup::{self, Group};
+use crate::linux::process::cgroup::{self, Cgroup, Group};
 use crate::linux::process::{self, Stat};
 use crate::linux::snapshot::Snapshot;
 
@@ -30,7 +30,7 @@ enum Part {
     /// They are in cgroups that playdead has created, and return when this is dropped.
     Moved(Box<Program>),
     /// They already had a cgroup to themselves.
-    InOwnCgroup { pids: Vec<u32>, cgroup: ControlGroup },
+    InOwnCgroup { directory: Cgroup, cgroup: ControlGroup },
     /// Only the list of sockets shows their traffic.
     WithoutCgroup { pids: Vec<u32>, reason: String },
 }
@@ -72,7 +72,8 @@ impl Processes {
                 program.add(pid)?;
                 self.departures.add(pid);
             }
-            Part::InOwnCgroup { pids, .. } | Part::WithoutCgroup { pids, .. } => {
+            Part::InOwnCgroup { .. } => bail!("internal error: the commands are in another program's cgroup"),
+            Part::WithoutCgroup { pids, .. } => {
                 pids.retain(|pid| Stat::of(*pid).is_some());
                 pids.push(pid);
             }
@@ -145,8 +146,9 @@ impl Processes {
 impl Part {
     fn of_running(pids: Vec<u32>) -> Self {
         let with_cgroup = || match cgroup::of_processes(&pids, |_| true) {
-            Some(Group { id, level, path, members, is_own: true }) => {
-                Ok(Self::InOwnCgroup { pids: members, cgroup: ControlGroup { id, level, path } })
+            Some(Group { id, level, path, is_own: true, .. }) => {
+                let directory = cgroup::common_to(&pids).context("the program has exited")?;
+                Ok(Self::InOwnCgroup { directory, cgroup: ControlGroup { id, level, path } })
             }
             _ => Program::gather(&pids).map(|program| Self::Moved(Box::new(program))),
         };
@@ -157,13 +159,14 @@ impl Part {
     fn pids(&self) -> Vec<u32> {
         match self {
             Self::Moved(program) => program.processes().collect(),
-            Self::InOwnCgroup { pids, .. } | Self::WithoutCgroup { pids, .. } => with_descendants(pids),
+            Self::InOwnCgroup { directory, .. } => directory.members().into_iter().filter(|pid| *pid != 0).collect(),
+            Self::WithoutCgroup { pids, .. } => with_descendants(pids),
         }
     }
 }
 
 fn check_kernel() -> Result<()> {
-    if cgroup::Cgroup::root().is_none() {
+    if Cgroup::root().is_none() {
         return Err(Missing::new(format!("cgroup v2 is not mounted; {}", cgroup::NOT_MOUNTED_REMEDY)).into());
     }
     ensure!(

@@ -36,6 +36,15 @@ pub struct Group {
 /// there is none, if playdead is in it too, or without cgroup v2. `has_sockets` is as for
 /// [`process::are_one_program`].
 pub fn of_processes(pids: &[u32], has_sockets: impl Fn(u32) -> bool) -> Option<Group> {
+    let cgroup = common_to(pids)?;
+    let members = cgroup.members();
+    (!members.contains(&std::process::id())).then_some(())?;
+    let is_own = process::are_one_program(pids, &members, has_sockets);
+    Some(Group { id: cgroup.id()?, level: cgroup.level(), path: cgroup.nft_path(), members, is_own })
+}
+
+/// The cgroup of [`of_processes`], whatever else is in it.
+pub(crate) fn common_to(pids: &[u32]) -> Option<Cgroup> {
     let root = Cgroup::root()?;
     let cgroups: Vec<_> = pids.iter().filter_map(|pid| lasting_cgroup(&root, *pid)).collect();
     let contains_all =
@@ -43,11 +52,7 @@ pub fn of_processes(pids: &[u32], has_sockets: impl Fn(u32) -> bool) -> Option<G
     let cgroup = cgroups.first()?.ancestors().find(contains_all)?;
     // Other programs may later join a cgroup that is only the parent of units or containers.
     let is_unit = [".service", ".scope"].iter().any(|kind| cgroup.name().ends_with(kind));
-    (is_unit || cgroups.contains(&cgroup)).then_some(())?;
-    let members = cgroup.members();
-    (!members.contains(&std::process::id())).then_some(())?;
-    let is_own = process::are_one_program(pids, &members, has_sockets);
-    Some(Group { id: cgroup.id()?, level: cgroup.level(), path: cgroup.nft_path(), members, is_own })
+    (is_unit || cgroups.contains(&cgroup)).then_some(cgroup)
 }
 
 /// The cgroup of a process, apart from those of scopes. Each of those ends with its fault, and the sockets may be older.

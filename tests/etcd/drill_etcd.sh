@@ -145,6 +145,22 @@ test_answers_from_a_cache_are_untested_although_a_check_uses_etcd() {
   results_are 'no-quorum:untested'
 }
 
+# The watch has no events, and the frequent renewals of the lease move to another member.
+# tier: slow
+test_a_quiet_watch_must_move_too() {
+  sed -i 's/^RENEW_INTERVAL = .*/RENEW_INTERVAL = 0.1/' agent.py
+  # This request needs etcd, but not the watch. Only the member's metrics show that the watch has ended.
+  sed 's/^        while not (self.defect == "never-catches-up".*/        while etcd.members == sorted(etcd.members):/' \
+    agent.py >gives-up.py
+  holds_lock='curl -sf 127.0.0.1:8000/lock | grep -q .'
+  drill 3 --etcd --max-gap 3s --kinds dead-process --request "$holds_lock" -- python3 gives-up.py
+  holds '.rounds[1] | .result == "untested" and .summary == "its watch did not resume"'
+  drill 3 --etcd --max-gap 3s --kinds no-quorum --request 'curl -f 127.0.0.1:8000' -- \
+    ./agent.py --defect no-leader-requirement
+  results_are 'no-quorum:untested'
+  drill 0 --etcd --max-gap 3s --kinds dead-process,all-refused --request "$holds_lock" -- ./agent.py
+}
+
 # tier: slow
 test_a_helper_in_the_start_script_does_not_fail_over_for_the_service() {
   drill 3 --etcd --max-gap 3s --kinds dead-process --request 'curl -f 127.0.0.1:8000' -- \

@@ -14,9 +14,11 @@ mod replication;
 mod role;
 mod snapshot;
 mod udp;
+mod watches;
 
 pub(crate) use deadlock::stateful_set_deadlock;
 pub(crate) use member::{HealthQuery, answer_query};
 pub(crate) use monitor::{HEALTH_TIMEOUT, Observer, check_health, poll_health, validate_members};
 pub(crate) use role::Role;
 pub(crate) use snapshot::Snapshot;
+pub(crate) use watches::watches_of;

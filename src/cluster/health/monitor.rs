@@ -39,7 +39,7 @@ impl Observer {
         }
     }
 
-    fn open(&self, cluster: &Cluster) -> Result<NetnsTarget> {
+    pub(super) fn open(&self, cluster: &Cluster) -> Result<NetnsTarget> {
         match self {
             Self::Node(name) => cluster.target(name),
             Self::Namespace(target) if target.ns.is_still_at_path() => target.try_clone(),

@@ -2,6 +2,7 @@
 
 mod health;
 mod lab;
+mod watches;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,12 +13,13 @@ use anyhow::{Result, bail, ensure};
 
 pub(super) use self::health::{HealthLog, watch_health};
 use self::lab::PrivateLab;
+pub(super) use self::watches::{WatchLog, follow_watches};
 use crate::cleanup::guard::{CleanupAction, Script};
 use crate::cleanup::node_action::node_variables;
 use crate::cleanup::verb::Verb;
 use crate::cluster::{
-    Check, Cluster, EtcdCluster, EtcdRoutes, Evidence, HEALTH_TIMEOUT, Node, Observer, OtherNames, Snapshot,
-    check_health, lab_nodes,
+    Check, Cluster, EtcdCluster, EtcdRoutes, Evidence, HEALTH_TIMEOUT, Node, Observer, OtherNames, Snapshot, Watches,
+    check_health, lab_nodes, watches_of,
 };
 use crate::drill::spec::{Action, EtcdPlan, Victims};
 use crate::error::Usage;
@@ -126,6 +128,10 @@ impl Etcd {
 
     fn check_health(&self) -> Result<Snapshot> {
         check_health(Evidence::Active, &self.checked, self.observer.as_slice(), HEALTH_TIMEOUT)
+    }
+
+    fn watches_of(&self, member: &Member) -> Result<Watches> {
+        watches_of(&self.checked, &member.node, self.observer.as_ref(), HEALTH_TIMEOUT)
     }
 
     /// Why a round cannot be applied to this cluster.

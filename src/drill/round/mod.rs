@@ -32,6 +32,8 @@ use crate::record::{Event, Mark, RoundReport, RoundResult};
 use crate::recorded_run::Failure;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// `--etcd` reports tenths of a second, and may share a small VM with the service.
+const ETCD_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Limits the polls without a decision after a pause, because on an overloaded machine each poll may be late.
 const MAX_CATCH_UP_POLLS: usize = 10;
 /// The timeline joins events that are closer than this.
@@ -196,8 +198,14 @@ impl Execution<'_> {
                 catch_up_polls = 0;
             }
             drop(log);
-            ensure!(self.context.cancel.sleep(POLL_INTERVAL), "interrupted");
+            self.sleep_until_next_poll()?;
         }
+    }
+
+    fn sleep_until_next_poll(&self) -> Result<()> {
+        let interval = if self.drill.etcd.is_some() { ETCD_POLL_INTERVAL } else { POLL_INTERVAL };
+        ensure!(self.context.cancel.sleep(interval), "interrupted");
+        Ok(())
     }
 
     /// Polls the client until drill has seen what it has done so far.

@@ -3,6 +3,8 @@
 //! Many requests never need etcd, such as a health check or a read from a cache. A round with such requests passes only
 //! if the service's own traffic has moved to another member.
 
+use std::time::Duration;
+
 use super::{EtcdHistory, Problem};
 use crate::drill::judge::measured::Measured;
 use crate::drill::judge::{Evidence, MARGIN};
@@ -36,6 +38,9 @@ impl Evidence<'_> {
             let reason = format!("the service did not use {} during the failure", etcd.victims());
             let problem = Problem::untested("the failure did not affect the service", reason, Some(WRITE_AND_WAIT));
             let has_worked = self.failure_under_fault(etcd).is_none() && measured.reported_recovery.is_some();
+            if has_worked && let Some(frozen) = self.doubt_about_watch(etcd) {
+                return Some(frozen);
+            }
             return Some(Problem { is_harmless_miss: has_worked, ..problem });
         }
         None
@@ -74,7 +79,7 @@ impl Evidence<'_> {
         let reason = match self.longest_time_without(self.data_from_healthy(), self.fault.active) {
             None => "received no data from a healthy member".into(),
             Some(time) if time > limit + MARGIN => format!("received no data from a healthy member for {}", text(time)),
-            Some(time) if time > self.pace.stall() && !self.has_reacted(measured) && !self.has_traffic_moved(etcd) => {
+            Some(time) if !self.has_reacted(measured) && !self.has_traffic_moved(etcd, time) => {
                 format!("nothing shows that its work has moved away from {}", etcd.victims())
             }
             Some(_) if self.has_reacted(measured) || etcd.has_events => return None,
@@ -85,36 +90,49 @@ impl Evidence<'_> {
     }
 
     pub(super) fn doubt_about_checks(&self, etcd: &EtcdHistory) -> Option<Problem> {
-        if self.is_watch_missing(etcd) && !self.limits.allows_offline {
-            let reason = "a watch had events before the fault, but did not resume, and --request did not notice";
-            return Some(Problem::untested("its watch did not resume", reason.into(), Some(WRITE_AND_WAIT)));
-        }
-        etcd.awaited_check.map(lacks_run_of)
+        self.doubt_about_watch(etcd).or_else(|| etcd.awaited_check.map(lacks_run_of))
     }
 
-    /// The evidence for a failover if the requests do not need etcd. Data from a member that was in use anyway may be
-    /// a lease or a ping, and a connection that stays with the failed member may be a watch.
-    fn has_traffic_moved(&self, etcd: &EtcdHistory) -> bool {
+    fn doubt_about_watch(&self, etcd: &EtcdHistory) -> Option<Problem> {
+        if self.limits.allows_offline || !self.is_watch_missing(etcd) {
+            return None;
+        }
+        let reason = "a watch did not resume, and --request did not notice (--allow-offline accepts that)";
+        Some(Problem::untested("its watch did not resume", reason.into(), Some(WRITE_AND_WAIT)))
+    }
+
+    /// The evidence for a failover if the requests have not noticed the failure. A connection that stays with the failed
+    /// member may be a watch. Rare data from a member that was in use anyway may be a lease or a ping.
+    fn has_traffic_moved(&self, etcd: &EtcdHistory, longest_without_data: Duration) -> bool {
         if etcd.plan.demand != Demand::Failover || !etcd.is_victim_in_use() || etcd.has_events {
             return true;
         }
+        let is_frequent = longest_without_data <= self.pace.stall();
         let mut sources = self.data_from_healthy().map(|timed| timed.exchange.contact.endpoint);
         let has_new_member = etcd.unused.is_empty() || sources.any(|source| etcd.unused.contains(&source));
-        has_new_member && self.kept_connections(etcd).next().is_none() && !self.still_polls_victim()
+        (is_frequent || has_new_member) && self.kept_connections(etcd).next().is_none() && !self.still_polls_victim()
     }
 
-    /// A quiet watch can stay with a member that still answers, and open a new connection for each poll.
+    /// A service can stay with a member that still answers, and open a new connection for each poll.
     fn still_polls_victim(&self) -> bool {
         let late = self.fault.injected + self.limits.gap.unwrap_or_default()..self.fault.ended();
         self.sockets.exchanges(Flow::Received).any(|timed| timed.exchange.is_peer && late.contains(&timed.before))
     }
 
-    /// Whether a watch had events before the fault and has none now. One that shares its connection with requests is
-    /// harder to recognize, so it counts only if that connection has stayed with the failed member.
+    /// Whether there was a watch before the fault, and nothing shows that it works now. Events on a connection that also
+    /// carries requests are harder to recognize, so they count only if that connection has stayed with the failed member.
     pub(super) fn is_watch_missing(&self, etcd: &EtcdHistory) -> bool {
         let mut kept = self.kept_connections(etcd);
         let has_frozen_watch = kept.any(|connection| self.had_frequent_events(connection));
-        !etcd.has_events && (has_frozen_watch || !etcd.report.watched_members.is_empty())
+        let has_lost_quiet_watch = etcd.awaits_watch && !self.may_watch_have_survived(etcd);
+        !etcd.has_events && (has_frozen_watch || has_lost_quiet_watch || !etcd.report.watched_members.is_empty())
+    }
+
+    /// A watch that need not leave its member continues on a connection that has outlasted the fault.
+    fn may_watch_have_survived(&self, etcd: &EtcdHistory) -> bool {
+        let mut open = self.sockets.open_connections();
+        etcd.plan.demand != Demand::Failover
+            && open.any(|one| one.first_seen <= self.fault.injected && one.last.tcp.is_established)
     }
 }
 

@@ -41,6 +41,8 @@ pub(in crate::drill) struct EtcdHistory {
     pub(in crate::drill) awaited_check: Option<&'static str>,
     /// Whether a watch has delivered events from a healthy member, or after the heal if all members fail.
     pub(in crate::drill) has_events: bool,
+    /// Whether a failed member served a watch, and no usable member has reported a new one.
+    pub(in crate::drill) awaits_watch: bool,
     /// A process that used a lasting connection to a failed member, and has received nothing from a healthy one.
     pub(in crate::drill) left_behind: Option<String>,
     /// The endpoints of the members that the service did not use before the fault.

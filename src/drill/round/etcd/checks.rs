@@ -56,9 +56,10 @@ impl Turn<'_, '_> {
     /// The run that is going on at `planned_end` must end too, because it may hang.
     fn judge_when_alone(&self, planned_end: Instant) -> CheckResult {
         let client = &self.execution.client;
-        let Some(check) = client.when_alone.as_ref().filter(|_| self.plan.leaves_service_alone()) else {
+        let Some(check) = &client.when_alone else { return CheckResult::default() };
+        if !self.plan.leaves_service_alone() {
             return CheckResult::default();
-        };
+        }
         let failed = check.runs.iter().find_map(|run| {
             let message = run.failure.clone()?;
             Some(FailedCheck { option: check.option, at: run.end - client.log().start, message })

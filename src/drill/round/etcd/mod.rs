@@ -10,17 +10,18 @@ mod turn;
 mod usage;
 mod warm_up;
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail};
 
 use self::usage::Usage;
 use self::warm_up::WarmUp;
-use super::{Execution, POLL_INTERVAL, Shared, record_report, server_ports};
+use super::{Execution, Shared, record_report, server_ports};
 use crate::cluster::Aliases;
 use crate::drill::client::{Check, Client, Overlap};
 use crate::drill::context::RoundContext;
-use crate::drill::etcd::{Etcd, HealthLog};
+use crate::drill::etcd::{Etcd, HealthLog, WatchLog};
 use crate::drill::judge::Pace;
 use crate::drill::spec::{Drill, DrillKind, EtcdPlan, Round, Victims};
 use crate::error;
@@ -47,9 +48,12 @@ pub(in crate::drill) struct EtcdRounds<'a> {
 struct State<'a> {
     etcd: &'a Etcd,
     health: &'a HealthLog,
+    watches: &'a WatchLog,
     /// Set by the round without a fault.
     pace: Option<Pace>,
     usage: Usage,
+    /// When the service's watches last left each member. It may keep counting them, because it has missed their end.
+    watches_left: BTreeMap<String, Instant>,
     /// When the members last returned from a failure.
     disturbed: Instant,
     /// The last round that had a fault.
@@ -84,12 +88,14 @@ struct Turn<'a, 'b> {
 }
 
 impl<'a> EtcdRounds<'a> {
-    pub(in crate::drill) fn new(etcd: &'a Etcd, health: &'a HealthLog) -> Self {
+    pub(in crate::drill) fn new(etcd: &'a Etcd, health: &'a HealthLog, watches: &'a WatchLog) -> Self {
         let state = State {
             etcd,
             health,
+            watches,
             pace: None,
             usage: Usage::new(),
+            watches_left: BTreeMap::new(),
             disturbed: Instant::now(),
             previous: "the round without a fault",
             was_working: true,
@@ -192,6 +198,13 @@ fn oldest(pids: &[u32]) -> Option<(u32, Stat)> {
 }
 
 impl State<'_> {
+    fn has_watch(&self, member: &str) -> bool {
+        match self.watches_left.get(member) {
+            Some(left) => self.watches.has_new_watch(member, *left),
+            None => self.watches.has_watch(member),
+        }
+    }
+
     /// Leaves the runs of `--always` so far unjudged.
     fn forgive_always(&mut self, client: &Client) {
         self.judged_runs = client.always.as_ref().map_or(0, |always| always.runs.len());
@@ -266,7 +279,7 @@ impl Execution<'_> {
             if is_over(self.client) {
                 return Ok(());
             }
-            ensure!(self.context.cancel.sleep(POLL_INTERVAL), "interrupted");
+            self.sleep_until_next_poll()?;
         }
     }
 }

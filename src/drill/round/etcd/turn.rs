@@ -54,9 +54,10 @@ impl Turn<'_, '_> {
         }
 
         let prints_error_words_normally = self.execution.client.log().missed_error.is_some();
+        let had_watch = victims.iter().any(|member| self.state.has_watch(member));
         let requested = self.execution.client.sample()?;
         let began = self.begin_failure(prepared)?;
-        let mut fault = self.new_history(details, ready.working_since, requested, began)?;
+        let mut fault = self.new_history(details, had_watch, ready.working_since, requested, began)?;
         self.hold_then_heal(&mut fault)?;
         if !prints_error_words_normally {
             fault.missed_error.clone_from(&self.execution.client.log().missed_error);
@@ -91,6 +92,7 @@ impl Turn<'_, '_> {
     fn new_history(
         &mut self,
         report: EtcdRound,
+        had_watch: bool,
         working_since: Duration,
         requested: Duration,
         began: Instant,
@@ -102,6 +104,7 @@ impl Turn<'_, '_> {
         unused.retain(|member| !report.members_in_use.contains(member));
         let etcd = EtcdHistory {
             plan: self.plan,
+            awaits_watch: had_watch,
             report,
             confirmed: Ok(active),
             failed_check: None,
@@ -218,6 +221,7 @@ impl Turn<'_, '_> {
         }
 
         self.update_checks(fault, etcd);
+        self.update_watches(fault, etcd);
 
         let sockets = &self.execution.client.log().sockets;
         if self.plan.leaves_service_alone() && !is_healed {
@@ -232,6 +236,24 @@ impl Turn<'_, '_> {
             etcd.has_events = etcd.has_events || sockets.has_events(since, &unusable);
             etcd.left_behind =
                 sockets.process_left_behind(&victims, &(fault.working_since..fault.requested), &healthy, since);
+        }
+    }
+
+    /// A watch that must leave its member counts only on another one, and only before the heal.
+    fn update_watches(&mut self, fault: &FaultHistory, etcd: &mut EtcdHistory) {
+        let must_leave = self.plan.demand == Demand::Failover;
+        if !etcd.awaits_watch || (must_leave && fault.healed.is_some()) {
+            return;
+        }
+        let victims = &etcd.report.members;
+        let mut usable = self.state.etcd.names();
+        usable.retain(|member| !(must_leave && victims.contains(member)));
+        let since = self.execution.client.log().start + fault.requested;
+        if usable.iter().any(|member| self.state.watches.has_new_watch(member, since)) {
+            etcd.awaits_watch = false;
+            if must_leave {
+                self.state.watches_left.extend(victims.iter().map(|member| (member.clone(), Instant::now())));
+            }
         }
     }
 

@@ -164,6 +164,10 @@ impl Turn<'_, '_> {
             }
             log.sockets.count_streams(since) >= streams || now > since + BASELINE
         })?;
+
+        // A connection that looks idle may carry a watch without events.
+        let with_watch = used.idle_members.extract_if(.., |member| self.state.has_watch(member));
+        used.members_in_use.extend(with_watch);
         Ok(used)
     }
 

@@ -14,7 +14,7 @@ const POLL: Duration = Duration::from_millis(5);
 /// Whether a scenario has been cancelled. A second cancellation also stops waiting for the cleanup.
 #[derive(Clone)]
 pub(crate) struct CancelToken {
-    asked: Arc<Requests>,
+    requests: Arc<Requests>,
     /// The number of requests that cancels this token.
     needed: u8,
 }
@@ -22,7 +22,7 @@ pub(crate) struct CancelToken {
 #[derive(Default)]
 struct Requests {
     count: Mutex<u8>,
-    has_grown: Condvar,
+    changed: Condvar,
 }
 
 pub(crate) struct CancelOnDrop<'a>(&'a CancelToken);
@@ -35,19 +35,19 @@ impl Drop for CancelOnDrop<'_> {
 
 impl CancelToken {
     pub(crate) fn new() -> Self {
-        Self { asked: Arc::default(), needed: 1 }
+        Self { requests: Arc::default(), needed: 1 }
     }
 
     /// Returns a token that is cancelled by the second request.
     pub(crate) fn second(&self) -> Self {
-        Self { asked: Arc::clone(&self.asked), needed: 2 }
+        Self { requests: Arc::clone(&self.requests), needed: 2 }
     }
 
     /// Requests cancellation.
     pub(crate) fn cancel(&self) {
-        let mut count = lock(&self.asked.count);
+        let mut count = lock(&self.requests.count);
         *count = count.saturating_add(1);
-        self.asked.has_grown.notify_all();
+        self.requests.changed.notify_all();
     }
 
     /// Cancels when the result is dropped, so that a scoped thread also ends after a panic.
@@ -56,13 +56,13 @@ impl CancelToken {
     }
 
     pub(crate) fn is_cancelled(&self) -> bool {
-        *lock(&self.asked.count) >= self.needed
+        *lock(&self.requests.count) >= self.needed
     }
 
     /// Sleeps. Returns false if the token was cancelled meanwhile.
     pub(crate) fn sleep(&self, time: Duration) -> bool {
-        let count = lock(&self.asked.count);
-        drop(self.asked.has_grown.wait_timeout_while(count, time, |count| *count < self.needed));
+        let count = lock(&self.requests.count);
+        drop(self.requests.changed.wait_timeout_while(count, time, |count| *count < self.needed));
         !self.is_cancelled()
     }
 

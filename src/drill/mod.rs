@@ -22,7 +22,7 @@ pub(crate) use self::check::{check, list_etcd_rounds};
 use self::context::RoundContext;
 pub(crate) use self::context::Setup;
 pub(crate) use self::etcd::Etcd;
-use self::etcd::{HealthLog, WatchLog, follow_watches, watch_health};
+use self::etcd::{HealthLog, WatchLog, poll_watches, watch_health};
 use self::round::{EtcdRounds, Shared};
 use self::spec::Round;
 pub(crate) use self::spec::{Drill, DrillKind, EtcdChecks, Judge, Limits, Pattern, Patterns, Request, Service};
@@ -121,11 +121,14 @@ impl Rounds<'_> {
     fn run_on_one_service(&self, etcd: &Etcd) -> Result<Vec<Result<RoundEnd>>> {
         let health = HealthLog::default();
         let watches = WatchLog::default();
+        let members = etcd.names();
         let finished = CancelToken::new();
         thread::scope(|scope| {
             let _stop_watching = finished.cancel_on_drop();
             start_in(scope, || watch_health(etcd, &health, &finished))?;
-            start_in(scope, || follow_watches(etcd, &watches, &finished))?;
+            for member in &members {
+                start_in(scope, || poll_watches(etcd, member, &watches, &finished))?;
+            }
             let mut service = EtcdRounds::new(etcd, &health, &watches);
             let mut ends = Vec::new();
             for round in &self.setup.drill.rounds() {

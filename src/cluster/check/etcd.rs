@@ -321,7 +321,7 @@ fn suggest_http_port(mut error: QueryError) -> QueryError {
 pub(crate) struct Watches {
     pub(crate) open: u64,
     /// The watch streams that the member's process has ever accepted.
-    pub(crate) started: u64,
+    pub(crate) streams_started: u64,
     /// When that process started, in Unix time.
     pub(crate) process_start: u64,
 }
@@ -340,7 +340,7 @@ fn parse_watches(metrics: &str) -> Option<Watches> {
     };
     Some(Watches {
         open: value("etcd_debugging_mvcc_watcher_total ")?,
-        started: value(r#"grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch""#)
+        streams_started: value(r#"grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch""#)
             .unwrap_or_default(),
         process_start: value("process_start_time_seconds ").unwrap_or_default(),
     })
@@ -374,7 +374,10 @@ etcd_debugging_mvcc_watcher_total 2
 grpc_server_started_total{grpc_method="Watch",grpc_service="grpc.health.v1.Health",grpc_type="server_stream"} 9
 grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 1.000003e+06
 process_start_time_seconds 1.79869697535e+09"#;
-        assert_eq!(parse_watches(metrics), Some(Watches { open: 2, started: 1_000_003, process_start: 1_798_696_975 }));
+        assert_eq!(
+            parse_watches(metrics),
+            Some(Watches { open: 2, streams_started: 1_000_003, process_start: 1_798_696_975 })
+        );
         assert_eq!(parse_watches("404 page not found"), None);
     }
 }

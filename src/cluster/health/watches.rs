@@ -9,7 +9,7 @@ use crate::cluster::check::etcd::{Watches, count_watches};
 use crate::cluster::check::{Endpoint, Evidence, first_to_accept};
 use crate::cluster::{Cluster, Node};
 
-/// Asks from the observer's namespace, or else from the member's own.
+/// Reads the member's metrics from the observer's namespace, or from the member's own if there is no observer.
 pub(crate) fn watches_of(
     cluster: &Cluster,
     member: &Node,

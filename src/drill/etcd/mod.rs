@@ -8,12 +8,13 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 pub(super) use self::health::{HealthLog, watch_health};
 use self::lab::PrivateLab;
-pub(super) use self::watches::{WatchLog, follow_watches};
+pub(super) use self::watches::{WatchLog, poll_watches};
 use crate::cleanup::guard::{CleanupAction, Script};
 use crate::cleanup::node_action::node_variables;
 use crate::cleanup::verb::Verb;
@@ -28,6 +29,7 @@ use crate::inject::NetnsTarget;
 
 /// With fewer members, the others lose their quorum when one fails.
 const FAULT_TOLERANT_SIZE: usize = 3;
+const METRICS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Etcd {
     members: Vec<Member>,
@@ -130,8 +132,9 @@ impl Etcd {
         check_health(Evidence::Active, &self.checked, self.observer.as_slice(), HEALTH_TIMEOUT)
     }
 
-    fn watches_of(&self, member: &Member) -> Result<Watches> {
-        watches_of(&self.checked, &member.node, self.observer.as_ref(), HEALTH_TIMEOUT)
+    fn watches_of(&self, name: &str) -> Result<Watches> {
+        let member = self.members.iter().find(|member| member.node.name == name).context("unknown member")?;
+        watches_of(&self.checked, &member.node, self.observer.as_ref(), METRICS_TIMEOUT)
     }
 
     /// Why a round cannot be applied to this cluster.

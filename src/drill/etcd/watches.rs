@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use super::{Etcd, Member};
+use super::Etcd;
 use crate::cleanup::cancel::CancelToken;
 use crate::cluster::Watches;
-use crate::linux::thread::{at_once, lock};
+use crate::linux::thread::lock;
 
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(4);
@@ -19,58 +19,58 @@ const PAUSE_FACTOR: u32 = 10;
 #[derive(Default)]
 pub(in crate::drill) struct WatchLog(Mutex<BTreeMap<String, Vec<(Instant, Watches)>>>);
 
-/// Fills the log until `stop` is cancelled. Each member has its own thread, because one that is down takes a timeout.
-pub(in crate::drill) fn follow_watches(etcd: &Etcd, log: &WatchLog, stop: &CancelToken) {
-    let tasks = etcd.members.iter().map(|member| {
-        move || {
-            while stop.sleep(log.read(etcd, member)) {}
-            Ok(())
-        }
-    });
-    at_once(tasks.collect());
-}
-
-impl WatchLog {
-    /// Returns the pause until the next reading.
-    fn read(&self, etcd: &Etcd, member: &Member) -> Duration {
+/// Adds the readings of one member until `stop` is cancelled.
+pub(in crate::drill) fn poll_watches(etcd: &Etcd, member: &str, log: &WatchLog, stop: &CancelToken) {
+    let mut pause = Duration::ZERO;
+    while stop.sleep(pause) {
         let start = Instant::now();
-        match etcd.watches_of(member) {
+        pause = match etcd.watches_of(member) {
             Ok(watches) => {
-                lock(&self.0).entry(member.node.name.clone()).or_default().push((Instant::now(), watches));
+                lock(&log.0).entry(member.to_owned()).or_default().push((Instant::now(), watches));
                 (start.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE)
             }
             Err(error) => {
-                log::debug!("cannot count the watches of {}: {error:#}", member.node.name);
+                log::debug!("cannot count the watches of {member}: {error:#}");
                 MIN_PAUSE
             }
-        }
+        };
     }
+}
 
-    /// Whether one of the last two readings has found a watch. A client that polls has none between two polls.
+impl WatchLog {
+    /// Whether the member serves a watch.
     pub(in crate::drill) fn has_watch(&self, member: &str) -> bool {
         let log = lock(&self.0);
-        let readings = log.get(member).map_or(&[][..], Vec::as_slice);
-        readings.iter().rev().take(2).any(|(_, watches)| watches.open > 0)
+        log.get(member).is_some_and(|readings| recent(readings).any(|now| now.open > 0))
     }
 
-    /// Whether the member now serves a watch that the last reading before `since` had not counted.
+    /// Whether the member serves a watch that the last reading before `since` had not counted.
     pub(in crate::drill) fn has_new_watch(&self, member: &str, since: Instant) -> bool {
         let log = lock(&self.0);
-        let readings = log.get(member).map_or(&[][..], Vec::as_slice);
+        let Some(readings) = log.get(member) else { return false };
         let (earlier, later) = readings.split_at(readings.partition_point(|(end, _)| *end < since));
-        let (Some((_, before)), Some((_, now))) = (earlier.last(), later.last()) else { return false };
-        now.open > 0 && (now.started > before.started || now.process_start != before.process_start)
+        let Some((_, before)) = earlier.last() else { return false };
+        recent(later).any(|now| {
+            let has_new_stream = now.streams_started > before.streams_started;
+            let has_restarted = now.process_start != before.process_start;
+            now.open > before.open || (now.open > 0 && (has_new_stream || has_restarted))
+        })
     }
+}
+
+/// The last two readings, because a client that polls has no watch between two polls.
+fn recent(readings: &[(Instant, Watches)]) -> impl Iterator<Item = &Watches> {
+    readings.iter().rev().take(2).map(|(_, watches)| watches)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// One reading per second, each with the open watches, the started ones, and the start of the process.
+    /// One reading per second, each with the open watches, the started streams, and the start of the process.
     fn log(zero: Instant, readings: &[(u64, u64, u64)]) -> WatchLog {
-        let reading = |(second, &(open, started, process_start))| {
-            (zero + Duration::from_secs(second), Watches { open, started, process_start })
+        let reading = |(second, &(open, streams_started, process_start))| {
+            (zero + Duration::from_secs(second), Watches { open, streams_started, process_start })
         };
         WatchLog(Mutex::new([("a".to_owned(), (1..).zip(readings).map(reading).collect())].into()))
     }
@@ -82,7 +82,8 @@ mod tests {
             ("new", &[(0, 0, 7), (1, 1, 7)][..], true),
             ("replaces one", &[(1, 1, 7), (1, 2, 7)], true),
             ("old", &[(1, 1, 7), (1, 1, 7)], false),
-            ("has ended", &[(0, 0, 7), (1, 1, 7), (0, 1, 7)], false),
+            ("has ended", &[(0, 0, 7), (1, 1, 7), (0, 1, 7), (0, 1, 7)], false),
+            ("on an old stream", &[(1, 1, 7), (2, 1, 7)], true),
             ("after a restart", &[(1, 5, 7), (1, 1, 9)], true),
             ("only a restart", &[(1, 5, 7), (0, 0, 9)], false),
             ("no later reading", &[(1, 1, 7)], false),

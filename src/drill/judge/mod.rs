@@ -27,7 +27,7 @@ use std::time::Duration;
 pub(super) use self::activity::Activity;
 pub(super) use self::bounds::unobserved;
 use self::doubt::Doubt;
-pub(super) use self::etcd::{EtcdHistory, FailedCheck, WRITE_AND_WAIT};
+pub(super) use self::etcd::{EtcdHistory, FailedCheck, WRITE_AND_WAIT, WatchState};
 use self::measured::Measured;
 pub(super) use self::missed::RELIABLY_INTERRUPTIBLE;
 pub(super) use self::pauses::Assume;

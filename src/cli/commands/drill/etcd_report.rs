@@ -88,7 +88,7 @@ fn details(round: &RoundReport) -> String {
     indented(lines)
 }
 
-/// Nothing tells a watch without events from an unused connection.
+/// If the service has several watches, an unused connection may still be one of them.
 fn idle_advice(rounds: &[&RoundReport]) -> Option<String> {
     let passed = rounds.iter().filter(|round| round.result == RoundResult::Passed);
     let members: BTreeSet<_> =

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{EtcdHistory, Problem};
+use super::{EtcdHistory, Problem, WatchState};
 use crate::drill::judge::measured::Measured;
 use crate::drill::judge::{Evidence, MARGIN};
 use crate::drill::spec::{Demand, Victims};
@@ -38,8 +38,8 @@ impl Evidence<'_> {
             let reason = format!("the service did not use {} during the failure", etcd.victims());
             let problem = Problem::untested("the failure did not affect the service", reason, Some(WRITE_AND_WAIT));
             let has_worked = self.failure_under_fault(etcd).is_none() && measured.reported_recovery.is_some();
-            if has_worked && let Some(frozen) = self.doubt_about_watch(etcd) {
-                return Some(frozen);
+            if has_worked && let Some(missing_watch) = self.doubt_about_watch(etcd) {
+                return Some(missing_watch);
             }
             return Some(Problem { is_harmless_miss: has_worked, ..problem });
         }
@@ -104,7 +104,8 @@ impl Evidence<'_> {
     /// The evidence for a failover if the requests have not noticed the failure. A connection that stays with the failed
     /// member may be a watch. Rare data from a member that was in use anyway may be a lease or a ping.
     fn has_traffic_moved(&self, etcd: &EtcdHistory, longest_without_data: Duration) -> bool {
-        if etcd.plan.demand != Demand::Failover || !etcd.is_victim_in_use() || etcd.has_events {
+        let has_watch_moved = etcd.has_events || etcd.watch == WatchState::Reopened;
+        if etcd.plan.demand != Demand::Failover || !etcd.is_victim_in_use() || has_watch_moved {
             return true;
         }
         let is_frequent = longest_without_data <= self.pace.stall();
@@ -124,7 +125,8 @@ impl Evidence<'_> {
     pub(super) fn is_watch_missing(&self, etcd: &EtcdHistory) -> bool {
         let mut kept = self.kept_connections(etcd);
         let has_frozen_watch = kept.any(|connection| self.had_frequent_events(connection));
-        let has_lost_quiet_watch = etcd.awaits_watch && !self.may_watch_have_survived(etcd);
+        let needs_new_watch = etcd.watch == WatchState::OnFailedMember && !self.may_watch_have_survived(etcd);
+        let has_lost_quiet_watch = needs_new_watch || etcd.has_lost_all_watches;
         !etcd.has_events && (has_frozen_watch || has_lost_quiet_watch || !etcd.report.watched_members.is_empty())
     }
 

@@ -41,8 +41,9 @@ pub(in crate::drill) struct EtcdHistory {
     pub(in crate::drill) awaited_check: Option<&'static str>,
     /// Whether a watch has delivered events from a healthy member, or after the heal if all members fail.
     pub(in crate::drill) has_events: bool,
-    /// Whether a failed member served a watch, and no usable member has reported a new one.
-    pub(in crate::drill) awaits_watch: bool,
+    pub(in crate::drill) watch: WatchState,
+    /// Whether a member served a watch before the fault, and none does now.
+    pub(in crate::drill) has_lost_all_watches: bool,
     /// A process that used a lasting connection to a failed member, and has received nothing from a healthy one.
     pub(in crate::drill) left_behind: Option<String>,
     /// The endpoints of the members that the service did not use before the fault.
@@ -51,6 +52,17 @@ pub(in crate::drill) struct EtcdHistory {
     pub(in crate::drill) bypass: Option<SocketAddr>,
     /// Whether the round has ended without a wait for the recovery.
     pub(in crate::drill) is_cut_short: bool,
+}
+
+/// Where the members have counted a watch, with or without events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::drill) enum WatchState {
+    None,
+    /// Before the fault, only on members that do not fail.
+    Elsewhere,
+    OnFailedMember,
+    /// It was on a failed member, and a usable member has a new one.
+    Reopened,
 }
 
 #[derive(Debug, Clone)]

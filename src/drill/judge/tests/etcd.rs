@@ -2,7 +2,7 @@
 
 use super::case::Tcp::{self, Close, Request};
 use super::case::{Case, END, HTTP2_EVENT, OTHER, PEER, assert_fails, assert_hint, ms, steadily};
-use crate::drill::judge::{EtcdHistory, FailedCheck, Observed};
+use crate::drill::judge::{EtcdHistory, FailedCheck, Observed, WatchState};
 use crate::drill::spec::DrillKind::{
     self, AllRefused, AllRestart, AllSilent, DeadHost, DeadProcess, Election, FlapHost, HungProcess, NoQuorum,
 };
@@ -23,7 +23,8 @@ fn unaware(kind: DrillKind) -> Case {
         failed_check: None,
         awaited_check: None,
         has_events: false,
-        awaits_watch: false,
+        watch: WatchState::None,
+        has_lost_all_watches: false,
         left_behind: None,
         unused: [OTHER.parse().unwrap()].into(),
         bypass: None,
@@ -127,13 +128,19 @@ fn if_requests_need_no_etcd_the_services_own_traffic_must_move() {
         ("keeps polling", service(NoQuorum).ok(2000..END).flow(Received, PEER, 2000..END), Untested, "cache"),
         ("a helper has the traffic", with(service(DeadProcess).ok(2000..END), left_behind), Untested, "its cache"),
         ("a frozen watch beside requests", busy_watch, Untested, "did not resume"),
+        (
+            "its quiet watch has moved",
+            with(quiet_watch(), |etcd| etcd.watch = WatchState::Reopened),
+            Passed,
+            "failover",
+        ),
         ("its watch has moved", with(quiet_watch(), |etcd| etcd.has_events = true), Passed, "failover"),
     ]);
 }
 
 #[test]
 fn a_watch_without_events_must_be_opened_again_unless_it_can_continue() {
-    let quiet = |case: Case| with(case, |etcd| etcd.awaits_watch = true);
+    let quiet = |case: Case| with(case, |etcd| etcd.watch = WatchState::OnFailedMember);
     let recovered = |kind| service(kind).errors(2100..12_000).ok(12_100..END);
     let with_events = with(quiet(service(DeadHost).ok(2000..END)), |etcd| etcd.has_events = true);
     check(vec![
@@ -142,6 +149,7 @@ fn a_watch_without_events_must_be_opened_again_unless_it_can_continue() {
         ("sends nothing", quiet(unaware(DeadHost).ok(2000..END)), Untested, "did not resume"),
         ("another client's", with_events, Passed, "failover"),
         ("closed by an outage", quiet(recovered(AllRefused)), Untested, "did not resume"),
+        ("ends by itself", with(recovered(AllSilent), |etcd| etcd.has_lost_all_watches = true), Untested, "not resume"),
         ("outlasts an outage", quiet(recovered(AllSilent).connection(&steadily(ANSWERED))), Passed, "recovered"),
     ]);
     assert!(!quiet(unaware(DeadHost).ok(2000..END)).judge().etcd.unwrap().was_missed);

@@ -9,14 +9,15 @@ mod failure;
 mod turn;
 mod usage;
 mod warm_up;
+mod watches;
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 
 use self::usage::Usage;
 use self::warm_up::WarmUp;
+use self::watches::ServiceWatches;
 use super::{Execution, Shared, record_report, server_ports};
 use crate::cluster::Aliases;
 use crate::drill::client::{Check, Client, Overlap};
@@ -48,12 +49,10 @@ pub(in crate::drill) struct EtcdRounds<'a> {
 struct State<'a> {
     etcd: &'a Etcd,
     health: &'a HealthLog,
-    watches: &'a WatchLog,
+    watches: ServiceWatches<'a>,
     /// Set by the round without a fault.
     pace: Option<Pace>,
     usage: Usage,
-    /// When the service's watches last left each member. It may keep counting them, because it has missed their end.
-    watches_left: BTreeMap<String, Instant>,
     /// When the members last returned from a failure.
     disturbed: Instant,
     /// The last round that had a fault.
@@ -92,10 +91,9 @@ impl<'a> EtcdRounds<'a> {
         let state = State {
             etcd,
             health,
-            watches,
+            watches: ServiceWatches::new(watches),
             pace: None,
             usage: Usage::new(),
-            watches_left: BTreeMap::new(),
             disturbed: Instant::now(),
             previous: "the round without a fault",
             was_working: true,
@@ -198,13 +196,6 @@ fn oldest(pids: &[u32]) -> Option<(u32, Stat)> {
 }
 
 impl State<'_> {
-    fn has_watch(&self, member: &str) -> bool {
-        match self.watches_left.get(member) {
-            Some(left) => self.watches.has_new_watch(member, *left),
-            None => self.watches.has_watch(member),
-        }
-    }
-
     /// Leaves the runs of `--always` so far unjudged.
     fn forgive_always(&mut self, client: &Client) {
         self.judged_runs = client.always.as_ref().map_or(0, |always| always.runs.len());
@@ -320,11 +311,11 @@ impl Turn<'_, '_> {
             if let Some(report) = report {
                 return Ok(report);
             }
-            self.execution.phase("the service had an error, or the leader has changed; starting the round again");
+            self.execution.phase("the service or the cluster was unsteady before the fault; starting the round again");
         }
         let last_error = self.last_error();
         let reason = format!(
-            "the service had an error or the leader changed before the fault, in all {MAX_ATTEMPTS} attempts; last error: {last_error}"
+            "in all {MAX_ATTEMPTS} attempts, the service had an error or changed members before the fault, or the leader changed; last error: {last_error}"
         );
         Ok(self.not_run(RoundResult::Untested, "unsteady before the fault", reason))
     }

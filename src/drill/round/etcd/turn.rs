@@ -8,7 +8,7 @@ use anyhow::Result;
 
 use super::Turn;
 use super::warm_up::Ready;
-use crate::drill::judge::{Assume, EtcdHistory, Evidence, FaultHistory, Pace};
+use crate::drill::judge::{Assume, EtcdHistory, Evidence, FaultHistory, Pace, WatchState};
 use crate::drill::spec::{Action, Demand, Limits, Victims};
 use crate::inject::FaultEvidence;
 use crate::linux::snapshot::Snapshot;
@@ -54,10 +54,10 @@ impl Turn<'_, '_> {
         }
 
         let prints_error_words_normally = self.execution.client.log().missed_error.is_some();
-        let had_watch = victims.iter().any(|member| self.state.has_watch(member));
+        let watch = self.watch_before_fault(&victims);
         let requested = self.execution.client.sample()?;
         let began = self.begin_failure(prepared)?;
-        let mut fault = self.new_history(details, had_watch, ready.working_since, requested, began)?;
+        let mut fault = self.new_history(details, watch, ready, requested, began)?;
         self.hold_then_heal(&mut fault)?;
         if !prints_error_words_normally {
             fault.missed_error.clone_from(&self.execution.client.log().missed_error);
@@ -67,7 +67,18 @@ impl Turn<'_, '_> {
         self.execution.mark(&fault, &report);
         self.state.previous = self.kind.name();
         self.state.was_working = report.result != RoundResult::Failed && report.recovery_ms.is_some();
+        let was_missed = report.etcd.as_ref().is_some_and(|etcd| etcd.was_missed);
+        if was_missed && self.uses_new_member(ready) {
+            // The service has changed members by itself, just before the fault.
+            return Ok(None);
+        }
         Ok(Some(report))
+    }
+
+    fn uses_new_member(&mut self, ready: &Ready) -> bool {
+        let log = self.execution.client.log();
+        let now = self.state.usage.members(self.state.etcd, &log, ready.working_since, self.execution.drill.down);
+        now.members_in_use.iter().any(|member| !ready.used.members_in_use.contains(member))
     }
 
     /// If all members are on the service's host, a dead member is only its process.
@@ -92,32 +103,31 @@ impl Turn<'_, '_> {
     fn new_history(
         &mut self,
         report: EtcdRound,
-        had_watch: bool,
-        working_since: Duration,
+        watch: WatchState,
+        ready: &Ready,
         requested: Duration,
         began: Instant,
     ) -> Result<FaultHistory> {
         let active = self.execution.client.sample()?;
         let injected = (began - self.execution.client.log().start).max(requested);
         let down = self.execution.drill.down;
-        let mut unused = self.state.etcd.names();
-        unused.retain(|member| !report.members_in_use.contains(member));
         let etcd = EtcdHistory {
             plan: self.plan,
-            awaits_watch: had_watch,
             report,
             confirmed: Ok(active),
             failed_check: None,
             awaited_check: None,
             has_events: false,
+            watch,
+            has_lost_all_watches: false,
             left_behind: None,
-            unused: self.endpoints(&unused),
+            unused: self.endpoints(&ready.silent),
             bypass: None,
             is_cut_short: false,
         };
         Ok(FaultHistory {
             kind: self.kind,
-            working_since,
+            working_since: ready.working_since,
             mid_run: None,
             requested,
             injected,
@@ -221,7 +231,7 @@ impl Turn<'_, '_> {
         }
 
         self.update_checks(fault, etcd);
-        self.update_watches(fault, etcd);
+        self.update_watch(fault, etcd);
 
         let sockets = &self.execution.client.log().sockets;
         if self.plan.leaves_service_alone() && !is_healed {
@@ -236,24 +246,6 @@ impl Turn<'_, '_> {
             etcd.has_events = etcd.has_events || sockets.has_events(since, &unusable);
             etcd.left_behind =
                 sockets.process_left_behind(&victims, &(fault.working_since..fault.requested), &healthy, since);
-        }
-    }
-
-    /// A watch that must leave its member counts only on another one, and only before the heal.
-    fn update_watches(&mut self, fault: &FaultHistory, etcd: &mut EtcdHistory) {
-        let must_leave = self.plan.demand == Demand::Failover;
-        if !etcd.awaits_watch || (must_leave && fault.healed.is_some()) {
-            return;
-        }
-        let victims = &etcd.report.members;
-        let mut usable = self.state.etcd.names();
-        usable.retain(|member| !(must_leave && victims.contains(member)));
-        let since = self.execution.client.log().start + fault.requested;
-        if usable.iter().any(|member| self.state.watches.has_new_watch(member, since)) {
-            etcd.awaits_watch = false;
-            if must_leave {
-                self.state.watches_left.extend(victims.iter().map(|member| (member.clone(), Instant::now())));
-            }
         }
     }
 

@@ -19,6 +19,8 @@ pub(super) struct Ready {
     pub(super) working_since: Duration,
     pub(super) leader: String,
     pub(super) used: EtcdRound,
+    /// The members that send the service no data.
+    pub(super) silent: Vec<String>,
 }
 
 pub(super) enum WarmUp {
@@ -50,11 +52,16 @@ impl Turn<'_, '_> {
             return Ok(WarmUp::Ended(self.not_run(RoundResult::Untested, "the service is down", reason).into()));
         };
 
-        let used = self.wait_for_members_in_use(working_since)?;
+        let mut used = self.wait_for_members_in_use(working_since)?;
+        let mut silent = self.state.etcd.names();
+        silent.retain(|member| !used.members_in_use.contains(member));
+        // A connection that looks idle may carry a watch without events.
+        let with_watch = used.idle_members.extract_if(.., |member| self.state.watches.is_on(member));
+        used.members_in_use.extend(with_watch);
         if used.members_in_use.is_empty() && self.plan.victims != Victims::All {
             return Ok(WarmUp::Ended(self.report_no_use().into()));
         }
-        Ok(WarmUp::Ready(Ready { working_since, leader, used }.into()))
+        Ok(WarmUp::Ready(Ready { working_since, leader, used, silent }.into()))
     }
 
     fn wait_for_steady_cluster(&mut self) -> Result<Option<String>> {
@@ -164,10 +171,6 @@ impl Turn<'_, '_> {
             }
             log.sockets.count_streams(since) >= streams || now > since + BASELINE
         })?;
-
-        // A connection that looks idle may carry a watch without events.
-        let with_watch = used.idle_members.extract_if(.., |member| self.state.has_watch(member));
-        used.members_in_use.extend(with_watch);
         Ok(used)
     }
 

@@ -43,7 +43,7 @@ pub fn of_processes(pids: &[u32], has_sockets: impl Fn(u32) -> bool) -> Option<G
     Some(Group { id: cgroup.id()?, level: cgroup.level(), path: cgroup.nft_path(), members, is_own })
 }
 
-/// The cgroup of [`of_processes`], whatever else is in it.
+/// The smallest cgroup that contains all `pids`, if it is a unit or directly holds one of them. It may contain others.
 pub(crate) fn common_to(pids: &[u32]) -> Option<Cgroup> {
     let root = Cgroup::root()?;
     let cgroups: Vec<_> = pids.iter().filter_map(|pid| lasting_cgroup(&root, *pid)).collect();

@@ -3,8 +3,6 @@
 //! Many requests never need etcd, such as a health check or a read from a cache. A round with such requests passes only
 //! if the service's own traffic has moved to another member.
 
-use std::time::Duration;
-
 use super::{EtcdHistory, Problem, WatchState};
 use crate::drill::judge::measured::Measured;
 use crate::drill::judge::{Evidence, MARGIN};
@@ -79,7 +77,7 @@ impl Evidence<'_> {
         let reason = match self.longest_time_without(self.data_from_healthy(), self.fault.active) {
             None => "received no data from a healthy member".into(),
             Some(time) if time > limit + MARGIN => format!("received no data from a healthy member for {}", text(time)),
-            Some(time) if !self.has_reacted(measured) && !self.has_traffic_moved(etcd, time) => {
+            Some(time) if time > self.pace.stall() && !self.has_reacted(measured) && !self.has_traffic_moved(etcd) => {
                 format!("nothing shows that its work has moved away from {}", etcd.victims())
             }
             Some(_) if self.has_reacted(measured) || etcd.has_events => return None,
@@ -101,17 +99,16 @@ impl Evidence<'_> {
         Some(Problem::untested("its watch did not resume", reason.into(), Some(WRITE_AND_WAIT)))
     }
 
-    /// The evidence for a failover if the requests have not noticed the failure. A connection that stays with the failed
-    /// member may be a watch. Rare data from a member that was in use anyway may be a lease or a ping.
-    fn has_traffic_moved(&self, etcd: &EtcdHistory, longest_without_data: Duration) -> bool {
+    /// The evidence for a failover if the requests do not need etcd. Data from a member that was in use anyway may be
+    /// a lease or a ping, and a connection that stays with the failed member may be a watch.
+    fn has_traffic_moved(&self, etcd: &EtcdHistory) -> bool {
         let has_watch_moved = etcd.has_events || etcd.watch == WatchState::Reopened;
         if etcd.plan.demand != Demand::Failover || !etcd.is_victim_in_use() || has_watch_moved {
             return true;
         }
-        let is_frequent = longest_without_data <= self.pace.stall();
         let mut sources = self.data_from_healthy().map(|timed| timed.exchange.contact.endpoint);
         let has_new_member = etcd.unused.is_empty() || sources.any(|source| etcd.unused.contains(&source));
-        (is_frequent || has_new_member) && self.kept_connections(etcd).next().is_none() && !self.still_polls_victim()
+        has_new_member && self.kept_connections(etcd).next().is_none() && !self.still_polls_victim()
     }
 
     /// A service can stay with a member that still answers, and open a new connection for each poll.

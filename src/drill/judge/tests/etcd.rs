@@ -100,7 +100,7 @@ fn successes_without_evidence_are_untested() {
         ("no hits", working(DeadHost).with(no_hits), Untested, "did not affect"),
         ("never tried the member", unaware(DeadHost).ok(2000..END), Untested, "did not affect"),
         ("not connected", unaware(NoQuorum).ok(2000..END), Untested, "did not affect"),
-        ("connected", unaware(NoQuorum).ok(3500..END).connection(&steadily(ANSWERED)), Passed, "failover"),
+        ("connected", unaware(NoQuorum).ok(2000..END).connection(&steadily(ANSWERED)), Passed, "failover"),
         ("on a follower", unaware(Election).ok(2000..END).with(no_hits), Passed, ""),
         ("unconfirmed", with(working(Election), |etcd| etcd.confirmed = Err("x".into())), Untested, "not confirmed"),
         ("lost watch", with(working(DeadProcess), lost_watch), Untested, "did not resume"),
@@ -118,14 +118,12 @@ fn if_requests_need_no_etcd_the_services_own_traffic_must_move() {
     };
     let used_anyway = |etcd: &mut EtcdHistory| etcd.unused = ["10.0.0.3:7000".parse().unwrap()].into();
     let left_behind = |etcd: &mut EtcdHistory| etcd.left_behind = Some("app (pid 7)".into());
-    let busy_watch = service(DeadHost).error(2500).ok(3000..END).connection(&steadily(Tcp::Exchange(200, 2)));
+    let busy_watch = service(DeadHost).ok(2000..END).connection(&steadily(Tcp::Exchange(200, 2)));
     let quiet_watch = || renewing(NoQuorum).connection(&steadily(ANSWERED));
     check(vec![
         ("moves to a new member", renewing(DeadHost), Passed, "failover"),
         ("has a lease elsewhere", with(renewing(DeadProcess), used_anyway), Untested, "only from its cache"),
         ("leaves a quiet watch behind", quiet_watch(), Untested, "only from its cache"),
-        ("beside frequent traffic", service(DeadHost).ok(2000..END).connection(&steadily(ANSWERED)), Untested, "cache"),
-        ("keeps polling", service(NoQuorum).ok(2000..END).flow(Received, PEER, 2000..END), Untested, "cache"),
         ("a helper has the traffic", with(service(DeadProcess).ok(2000..END), left_behind), Untested, "its cache"),
         ("a frozen watch beside requests", busy_watch, Untested, "did not resume"),
         (

@@ -147,7 +147,8 @@ impl Link {
 
     fn assert_only_arp_works(&self) {
         self.run("ip neigh flush dev eth0");
-        self.run("ip neigh add 10.0.0.2 dev eth0 nud none; ip neigh replace 10.0.0.2 dev eth0 use");
+        // The server's own ARP request can create the entry again at any time.
+        self.run("ip neigh replace 10.0.0.2 dev eth0 nud none; ip neigh replace 10.0.0.2 dev eth0 use");
         eventually("ARP resolves", || self.run("ip neigh show 10.0.0.2").contains("lladdr"));
         self.assert_connect(PORT, Some(TimedOut));
     }

@@ -66,13 +66,17 @@ pub(in crate::inject) fn renew_owned(plan: &FaultPlan, nft: &Nft, lease: Duratio
     nft.commit(&renewal(&fault, lease)).context(place)
 }
 
+/// Refilling an empty gate would hide from the fault's holder that traffic has passed.
 fn renewal(fault: &ActiveFault, lease: Duration) -> Finalized {
-    let (mut batch, set) = (Builder::new(0), renewed(lease));
-    fault.families.iter().for_each(|family| batch.renew(*family, &fault.name.table(), &set));
+    let gate = renewed(lease);
+    let mut batch = Builder::new(0);
+    for family in &fault.families {
+        batch.renew_if_whole(*family, &fault.name.table(), &gate);
+    }
     batch.finalize()
 }
 
-/// Returns false if the fault was healed concurrently.
+/// Returns false if the fault has just been healed, or if one of its tables has lost its lease.
 fn reset_lease(surveyed: &Surveyed, fault: &ActiveFault, lease: Duration) -> Result<bool> {
     match surveyed.nft.commit(&renewal(fault, lease)) {
         Err(error) if is_race(&error) => Ok(false),

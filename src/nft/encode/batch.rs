@@ -103,6 +103,12 @@ impl Builder {
         self.add_elements(family, table, set);
     }
 
+    /// Like [`renew`](Self::renew), but the kernel fails the whole batch if an element has expired or was deleted.
+    pub(crate) fn renew_if_whole(&mut self, family: Family, table: &str, set: &Set) {
+        self.push_elements(family, table, set, libc::NFT_MSG_DELSETELEM, 0);
+        self.add_elements(family, table, set);
+    }
+
     /// Empties a set. Does nothing if it is already empty.
     pub fn empty(&mut self, family: Family, table: &str, set: &str) {
         let meaning = format!("flush set {} {table} {set}", family.name());
@@ -164,9 +170,13 @@ impl Builder {
 
     /// Adds the set's elements to those that it has in the kernel.
     pub fn add_elements(&mut self, family: Family, table: &str, set: &Set) {
+        self.push_elements(family, table, set, libc::NFT_MSG_NEWSETELEM, NLM_F_CREATE);
+    }
+
+    fn push_elements(&mut self, family: Family, table: &str, set: &Set, kind: c_int, flags: c_int) {
         let object = elements_object(table, set.name);
         for elements in set.elements.chunks(ELEMENTS_AT_ONCE) {
-            let mut message = object.message(libc::NFT_MSG_NEWSETELEM, family, NLM_F_CREATE, self.next());
+            let mut message = object.message(kind, family, flags, self.next());
             put_elements(&mut message, set, elements);
             update_length(&mut message);
             let first = set.element_text(&elements[0]);

@@ -63,3 +63,14 @@ test_a_cancelled_at_injects_nothing_even_if_sudo_relays_the_output() {
   eventually has_exited
   has_no_rules
 }
+
+test_a_renewal_does_not_hide_that_one_table_has_lost_its_lease() {
+  open_session
+  ask '{"do":"inject","kind":"dead-host","peers":"10.0.0.9","name":"db","key":"emptied","for":"1h"}' .name
+  nft flush set netdev playdead-db gate
+  ends 1 playdead renew db --for 1h
+  echo '{"do":"renew","name":"db","for":"1h"}' >&"${COPROC[1]}"
+  read -r -t "$DEADLINE" reply <&"${COPROC[0]}"
+  jq -e '.error' <<<"$reply"
+  ask '{"do":"outcome","key":"emptied","heal":true}' '.verdict == "ended-early" and .early_ends[0].cause == "expired"'
+}

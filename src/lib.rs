@@ -22,6 +22,8 @@ pub mod error;
 #[doc(hidden)]
 pub mod fault;
 #[doc(hidden)]
+pub mod id;
+#[doc(hidden)]
 pub mod linux;
 #[doc(hidden)]
 pub mod nft;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::Result;
 use crate::fault::symptoms::observation::Observation;
+use crate::id::ProcessId;
 use crate::inject::{NetnsSelector, NetnsTarget};
 use crate::linux::netns::NetNs;
 use crate::probe;
@@ -37,7 +38,7 @@ impl Netns {
     /// # Errors
     /// Fails if the process does not exist or permission is denied.
     pub fn of_process(pid: u32) -> Result<Self> {
-        Ok(Self(NetnsSelector::Pid(pid).open()?))
+        Ok(Self(NetnsSelector::Pid(ProcessId(pid)).open()?))
     }
 
     /// Opens the namespace of a running Docker or Podman container by its name or ID. This runs `docker inspect` and

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::verb::Verb;
 use crate::cluster::{KubePod, Via};
+use crate::id::ProcessId;
 use crate::linux::container::Control;
 use crate::linux::process::privilege::in_own_session;
 
@@ -46,7 +47,7 @@ pub(crate) enum CleanupAction {
     /// Removes a lab with its logs.
     RemoveLab(String),
     /// Kills a process group.
-    End(u32),
+    End(ProcessId),
     /// Ends processes that step commands have started.
     EndSteps(StepProcesses),
 }
@@ -56,7 +57,7 @@ pub(crate) enum CleanupAction {
 pub(crate) enum StepProcesses {
     /// The session of a local command. The runner does not reap its leader while this is pending, so the kernel cannot
     /// reuse the ID.
-    Session(u32),
+    Session(ProcessId),
     /// The local processes with this `NAME=VALUE` in their environment.
     Marked(String),
     /// The marked processes of a remote node, which this script ends.
@@ -64,7 +65,7 @@ pub(crate) enum StepProcesses {
 }
 
 impl StepProcesses {
-    pub(crate) fn end_session(leader: u32) -> CleanupAction {
+    pub(crate) fn end_session(leader: ProcessId) -> CleanupAction {
         CleanupAction::EndSteps(Self::Session(leader))
     }
 }
@@ -113,7 +114,7 @@ pub(crate) struct Guard {
     /// The value of [`MARKER`] in this run.
     pub(crate) marker: String,
     /// The exited shells of step commands that have left processes in their sessions.
-    pub(crate) unreaped: Arc<Mutex<Vec<u32>>>,
+    pub(crate) unreaped: Arc<Mutex<Vec<ProcessId>>>,
 }
 
 struct Helper {

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
 
 use super::cancel::CancelToken;
 use super::guard::{CleanupAction, Guard, MARKER, Script, StepProcesses};
 use super::watchdog::Watchdog;
 use crate::cluster::{self};
 use crate::error::shell_code;
+use crate::id::ProcessId;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::peek_exit;
 use crate::linux::process::privilege::{Privilege, in_own_session};
@@ -86,7 +86,7 @@ impl Job {
     fn start_with(
         script: &Script,
         guard: Option<&Guard>,
-        cleanup: fn(u32) -> CleanupAction,
+        cleanup: fn(ProcessId) -> CleanupAction,
         spawn: impl FnOnce(&mut Command) -> Result<Child>,
     ) -> Result<Self> {
         let (mut shell, text) = if let Some(via) = &script.via {
@@ -100,7 +100,7 @@ impl Job {
         Privilege::of_caller_if(script.as_caller)?.apply(shell.stdin(Stdio::piped()));
         let mut child = spawn(&mut shell).context("cannot run sh")?;
         let mut stdin = child.stdin.take().context("cannot open the command's stdin")?;
-        let (guard, cleanup, started) = (guard.cloned(), cleanup(child.id()), Instant::now());
+        let (guard, cleanup, started) = (guard.cloned(), cleanup(ProcessId::of_child(&child)), Instant::now());
         if let Some(guard) = &guard {
             guard.add(cleanup.clone())?;
         }
@@ -110,8 +110,8 @@ impl Job {
     }
 
     /// The ID of a local command's session, which its shell leads.
-    pub(crate) fn session(&self) -> u32 {
-        self.child.id()
+    pub(crate) fn session(&self) -> ProcessId {
+        ProcessId::of_child(&self.child)
     }
 
     /// Kills the job once it has run for `timeout`, even if nothing waits for it.
@@ -160,7 +160,7 @@ impl Job {
 
     /// Signals the process group, and waits at most [`TERM_GRACE_PERIOD`] for the shell to exit.
     fn signal_and_wait(&self, signal: Signal) -> Result<()> {
-        let _ = killpg(Pid::from_raw(self.child.id().cast_signed()), signal);
+        let _ = killpg(self.session().into(), signal);
         poll_until(Instant::now() + TERM_GRACE_PERIOD, || !self.is_running());
         Ok(peek_exit(&self.child).map(drop)?)
     }
@@ -177,7 +177,7 @@ impl Drop for Job {
             let _ = self.signal_and_wait(Signal::SIGKILL);
         }
         if let (Some(guard), CleanupAction::EndSteps(_)) = (&self.guard, &self.cleanup) {
-            guard.reap_when_session_is_empty(self.child.id());
+            guard.reap_when_session_is_empty(self.session());
         } else {
             let _ = self.guard.as_ref().map(|guard| guard.done(&self.cleanup));
             let _ = self.child.wait();

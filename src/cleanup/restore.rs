@@ -5,11 +5,11 @@ use std::io::{BufRead, BufReader};
 
 use anyhow::{Context, Error, Result};
 use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
 
 use super::cancel::CancelToken;
 use super::guard::{CleanupAction, Guard, Message};
 use super::step_processes;
+use crate::id::ProcessId;
 use crate::inject::sweep_scopes;
 use crate::lab;
 use crate::linux::container;
@@ -17,7 +17,7 @@ use crate::linux::thread::at_once;
 
 impl CleanupAction {
     /// Returns the pid of the affected process, if it is known.
-    pub(crate) fn execute(&self, guard: Option<&Guard>, cancel: &CancelToken) -> Result<Option<u32>> {
+    pub(crate) fn execute(&self, guard: Option<&Guard>, cancel: &CancelToken) -> Result<Option<ProcessId>> {
         match self {
             Self::Lab(node, verb) => verb.apply(&lab::node(None, node)?),
             Self::Container { container, control, .. } => container::control(container, *control).map(|()| None),
@@ -30,7 +30,7 @@ impl CleanupAction {
             },
             Self::RemoveLab(name) => lab::down(name, true).map(|_| None),
             Self::End(group) => {
-                let _ = killpg(Pid::from_raw(group.cast_signed()), Signal::SIGKILL);
+                let _ = killpg((*group).into(), Signal::SIGKILL);
                 Ok(None)
             }
             Self::EndSteps(_) => step_processes::end(std::slice::from_ref(self), cancel).into_result().map(|()| None),
@@ -38,7 +38,7 @@ impl CleanupAction {
     }
 }
 
-type Results = Vec<(CleanupAction, Result<Option<u32>>)>;
+type Results = Vec<(CleanupAction, Result<Option<ProcessId>>)>;
 
 /// Executes the pending actions, newest first. Commands keep running until their jobs are dropped.
 pub(crate) fn execute_pending(guard: &Guard, cancel: &CancelToken) -> Result<Results> {

@@ -16,6 +16,7 @@ use super::cancel::CancelToken;
 use super::guard::{CleanupAction, Guard, MARKER, Script, StepProcesses};
 use super::job::TERM_GRACE_PERIOD;
 use crate::error::all_of;
+use crate::id::ProcessId;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::table::ProcessTable;
 use crate::linux::process::{self, Stat};
@@ -55,11 +56,11 @@ impl Guard {
     }
 
     /// Takes over the exited shell of a step, and reaps all such shells that have no process left in their session.
-    pub(crate) fn reap_when_session_is_empty(&self, leader: u32) {
+    pub(crate) fn reap_when_session_is_empty(&self, leader: ProcessId) {
         let mut unreaped = lock(&self.unreaped);
         unreaped.push(leader);
         // This runs after every command, and `getsid` is much cheaper than reading a file per process.
-        let session_of = |pid| Some(getsid(Some(as_pid(pid))).ok()?.as_raw().cast_unsigned());
+        let session_of = |pid: ProcessId| getsid(Some(pid.into())).ok().map(ProcessId::from);
         let is_running = |pid| Stat::of(pid).is_some_and(|stat| !stat.has_exited());
         let in_use: BTreeSet<_> = ProcessTable::default()
             .pids()
@@ -69,7 +70,7 @@ impl Guard {
             .collect();
         for leader in unreaped.extract_if(.., |leader| !in_use.contains(leader)) {
             let _ = self.done(&StepProcesses::end_session(leader));
-            let _ = waitpid(as_pid(leader), Some(WaitPidFlag::WNOHANG));
+            let _ = waitpid(Pid::from(leader), Some(WaitPidFlag::WNOHANG));
         }
     }
 }
@@ -109,10 +110,10 @@ fn end_remote(script: &Script, cancel: &CancelToken) -> Result<()> {
 /// The processes of steps on this host.
 #[derive(Default)]
 struct Local<'a> {
-    sessions: BTreeSet<u32>,
+    sessions: BTreeSet<ProcessId>,
     variable: Option<&'a str>,
     /// The result of the last scan. An exiting process loses its environment before it closes its sockets.
-    running: BTreeMap<u32, Stat>,
+    running: BTreeMap<ProcessId, Stat>,
 }
 
 impl Local<'_> {
@@ -137,7 +138,7 @@ impl Local<'_> {
 
     /// Finds the running processes, and returns true if there are none.
     fn scan(&mut self) -> bool {
-        let belongs = |pid: u32, stat: &Stat| {
+        let belongs = |pid: ProcessId, stat: &Stat| {
             self.sessions.contains(&stat.session)
                 || self.running.get(&pid).is_some_and(|known| known.started == stat.started)
                 || self.variable.is_some_and(|variable| process::has_variable(pid, variable))
@@ -151,16 +152,12 @@ impl Local<'_> {
     /// Signals each process once. A signal to a shell's group also reaches the children forked since the scan.
     fn signal(&self, signal: Signal) {
         for session in &self.sessions {
-            let _ = killpg(as_pid(*session), signal);
+            let _ = killpg(Pid::from(*session), signal);
         }
         for (pid, stat) in self.running.iter().filter(|(_, stat)| !self.sessions.contains(&stat.group)) {
             if Stat::of(*pid).is_some_and(|now| now.started == stat.started) {
-                let _ = kill(as_pid(*pid), signal);
+                let _ = kill(Pid::from(*pid), signal);
             }
         }
     }
-}
-
-fn as_pid(id: u32) -> Pid {
-    Pid::from_raw(id.cast_signed())
 }

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
+use crate::id::ProcessId;
 use crate::lab::{self, NodeStatus};
 
 /// An action on a node.
@@ -41,7 +42,7 @@ impl Verb {
     }
 
     /// Applies the action to a lab node. Returns the PID of its etcd, unless the action is about its link.
-    pub(crate) fn apply(self, node: &lab::Node) -> Result<Option<u32>> {
+    pub(crate) fn apply(self, node: &lab::Node) -> Result<Option<ProcessId>> {
         match self {
             Self::Kill => lab::kill(node).map(Some),
             Self::Stop => lab::stop(node).map(Some),

@@ -18,6 +18,7 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Missing;
+use crate::id::ProcessId;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::status_field;
 use crate::ops::Inside;
@@ -51,14 +52,14 @@ pub(super) fn spawn(
     inside: &Inside,
     program: &OsString,
     arguments: &[OsString],
-    prepare: impl FnOnce(u32) -> Result<()>,
+    prepare: impl FnOnce(ProcessId) -> Result<()>,
 ) -> Result<(Child, Pid)> {
     let request = Request {
         inside: inside.clone(),
         program: program.clone(),
         arguments: arguments.to_vec(),
         environment: std::env::vars_os().collect(),
-        umask: status_field(process::id(), "Umask").and_then(|mask| u32::from_str_radix(&mask, 8).ok()),
+        umask: status_field(ProcessId::own(), "Umask").and_then(|mask| u32::from_str_radix(&mask, 8).ok()),
     };
     let name = format!("playdead-enter-{:016x}", fastrand::u64(..));
     let listener = UnixListener::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
@@ -75,7 +76,7 @@ pub(super) fn spawn(
         connected.is_some() || !matches!(sudo.try_wait(), Ok(None))
     });
     let (stream, pid) = connected.context(START_FAILURE)?;
-    if let Err(error) = handshake(stream, &request, || prepare(pid.as_raw().cast_unsigned())) {
+    if let Err(error) = handshake(stream, &request, || prepare(pid.into())) {
         // The stream is closed by now, which makes `enter` exit.
         let _ = sudo.wait();
         return Err(error);

@@ -130,6 +130,7 @@ fn import_check(check: Check) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::ProcessId;
     use crate::inject::NetnsSelector;
 
     /// Without serialization in between, which also drops fields.
@@ -137,7 +138,7 @@ mod tests {
     fn root_gets_no_command_and_no_path_to_open() {
         let harmless = Node {
             name: "db".into(),
-            location: Some(NodeLocation::Local(NetnsSelector::Pid(7))),
+            location: Some(NodeLocation::Local(NetnsSelector::Pid(ProcessId(7)))),
             addresses: vec![[10, 0, 0, 1].into()],
             client_port: Some(80),
             voter: Some(false),

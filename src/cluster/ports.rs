@@ -9,6 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use super::check::Check;
 use super::node::{Node, NodeLocation, PortEvidence, PortOrigin};
 use super::server::{Server, Settings, SystemPorts};
+use crate::id::{Inode, ProcessId};
 use crate::inject::{NetnsSelector, is_host_network};
 use crate::linux::container::DOCKER_DNS;
 use crate::linux::netlink::sockets::{Protocol, Served};
@@ -22,14 +23,14 @@ pub(super) struct PortFinder {
     seen: SystemPorts,
     port_evidence: PortEvidence,
     /// The addresses and inodes of the sockets from which `port_evidence` was derived.
-    sockets: Option<Vec<(SocketAddr, u32)>>,
+    sockets: Option<Vec<(SocketAddr, Inode)>>,
     /// Other servers of the same system that ran beside the member's.
-    other_server_pids: Vec<u32>,
+    other_server_pids: Vec<ProcessId>,
 }
 
 /// A process with listening TCP sockets.
 struct Listener {
-    pid: u32,
+    pid: ProcessId,
     addresses: Vec<SocketAddr>,
     /// Whether it is known to belong to the node, and not only to be in its namespace.
     is_own: bool,
@@ -183,7 +184,7 @@ impl<'a> NamespaceListeners<'a> {
         let is_exclusive = node.container().is_some() && (is_on_host || node.group.is_some());
         // Process 1 stands for the host's namespace.
         let root = match &node.location {
-            Some(NodeLocation::Local(NetnsSelector::Container(_) | NetnsSelector::Pid(2..))) => ns.pid(),
+            Some(NodeLocation::Local(NetnsSelector::Container(_) | NetnsSelector::Pid(ProcessId(2..)))) => ns.pid(),
             _ => None,
         };
         let mounts = if node.container().is_some() { root.and_then(settings::mount_namespace) } else { None };

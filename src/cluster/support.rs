@@ -9,6 +9,7 @@ use super::check::Check;
 use super::node::Node;
 use super::resolve::{Cluster, Presence, ResolvedNode};
 use super::server::{Server, Settings, is_etcd_proxy};
+use crate::id::ProcessId;
 use crate::linux::netlink::sockets::Protocol;
 use crate::linux::netns::NetNs;
 use crate::linux::process::settings;
@@ -105,7 +106,7 @@ fn servers_in(ns: &NetNs, members: &[IpAddr]) -> Vec<Server> {
     pids.into_iter().filter_map(|pid| server_run_by(&snapshot, pid, members)).collect()
 }
 
-fn server_run_by(snapshot: &Snapshot, pid: u32, members: &[IpAddr]) -> Option<Server> {
+fn server_run_by(snapshot: &Snapshot, pid: ProcessId, members: &[IpAddr]) -> Option<Server> {
     let arguments = settings::arguments(pid);
     let is_used = || is_used_by(snapshot, pid, members);
     match Server::run_by(&arguments) {
@@ -119,20 +120,20 @@ fn is_open(ns: &NetNs, port: u16) -> bool {
     Snapshot::of(ns).listening_ports().is_ok_and(|ports| ports.contains(&port))
 }
 
-fn is_used_by(snapshot: &Snapshot, pid: u32, members: &[IpAddr]) -> bool {
+fn is_used_by(snapshot: &Snapshot, pid: ProcessId, members: &[IpAddr]) -> bool {
     let held = snapshot.processes().sockets(pid);
     let ports = listening_ports(snapshot, pid);
-    let mut connections = snapshot.connections().unwrap_or_default().iter();
+    let mut connections = snapshot.connections().into_iter().flatten();
     connections
         .any(|one| held.contains(&one.inode) && ports.contains(&one.local.port()) && members.contains(&one.remote.ip()))
 }
 
 /// Only a server opens the peer port.
-fn is_consul_server(snapshot: &Snapshot, pid: u32) -> bool {
+fn is_consul_server(snapshot: &Snapshot, pid: ProcessId) -> bool {
     Settings::of_process(&Check::Consul, pid).among(&listening_ports(snapshot, pid)).peer.is_some()
 }
 
-fn listening_ports(snapshot: &Snapshot, pid: u32) -> BTreeSet<u16> {
+fn listening_ports(snapshot: &Snapshot, pid: ProcessId) -> BTreeSet<u16> {
     let held = snapshot.processes().sockets(pid);
     let listeners = snapshot.listeners(Protocol::Tcp).unwrap_or_default();
     listeners.iter().filter(|one| held.contains(&one.inode)).map(|one| one.at.port()).collect()

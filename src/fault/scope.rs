@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::kind::Proto;
 use super::peer::{Host, PeerSpec};
+use crate::id::ProcessId;
 
 /// A scope is stored in a comment of at most 126 bytes, together with its ID.
 const MAX_UNIT_BYTES: usize = 100;
@@ -16,9 +17,9 @@ const MAX_UNIT_BYTES: usize = 100;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProgramScope {
     /// The commands that the playdead process or thread with this ID starts.
-    Command(u32),
+    Command(ProcessId),
     /// A running process.
-    Pid(u32),
+    Pid(ProcessId),
     /// A systemd system unit.
     Unit(String),
 }
@@ -45,7 +46,7 @@ impl ProgramScope {
     pub fn parse_running(text: &str) -> Result<Self, String> {
         let is_known = text.starts_with("pid:") || text.starts_with("unit:");
         match is_known.then(|| text.parse::<PeerSpec>()).transpose()?.map(|peer| peer.host) {
-            Some(Host::Process(pid)) if pid > 0 => Ok(Self::Pid(pid)),
+            Some(Host::Process(pid)) if pid != ProcessId::NONE => Ok(Self::Pid(pid)),
             Some(Host::Unit(unit)) if unit.len() <= MAX_UNIT_BYTES => Ok(Self::Unit(unit)),
             Some(Host::Unit(_)) => Err(format!("the unit name of a scope is limited to {MAX_UNIT_BYTES} bytes")),
             _ => Err(format!("invalid scope {text:?}; use command, pid:PID or unit:NAME")),

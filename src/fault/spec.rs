@@ -16,6 +16,7 @@ use super::netns::socket_owner::ControlGroup;
 use super::peer::{ResolvedPeer, named, named_iter};
 use super::scope::ResolvedScope;
 use super::time;
+use crate::id::ProcessId;
 
 /// The prefix of table names, which the fault's name follows.
 const PREFIX: &str = "playdead-";
@@ -137,7 +138,7 @@ pub struct Member {
     /// The node's name.
     pub name: String,
     /// Its processes at the injection.
-    pub pids: Vec<u32>,
+    pub pids: Vec<ProcessId>,
     /// The cgroups that distinguish its packets from those of the other members.
     pub cgroups: Vec<ControlGroup>,
     /// Whether playdead has created them.

@@ -11,8 +11,8 @@ use super::plan::Draft;
 use super::scope::{MovedServers, Program, preload_open_sockets};
 use super::slow::RunningLine;
 use crate::fault::{Fault, Kind, Name, NetnsFacts, Note, ResolvedPeer, in_place};
+use crate::id::{Inode, ProcessId};
 use crate::linux::netlink::nft::Nft;
-use crate::linux::netlink::sockets::Ends;
 use crate::nft::{Ruleset, compile};
 
 /// The ruleset for one namespace, and what it was compiled from.
@@ -22,11 +22,9 @@ pub(crate) struct FaultPlan {
     pub(crate) facts: NetnsFacts,
     pub(crate) rules: Ruleset,
     /// The peers' local processes.
-    pub(super) peer_pids: Vec<u32>,
-    /// Their sockets, by inode.
-    pub(super) peer_sockets: HashSet<u32>,
-    /// The ends of the open sockets that had nothing to repeat just before the commit, if the fault can reset them.
-    pub(super) live_senders: HashSet<Ends>,
+    pub(super) peer_pids: Vec<ProcessId>,
+    /// Their sockets.
+    pub(super) peer_sockets: HashSet<Inode>,
     /// The addresses that each host name among the peers had.
     pub(super) host_names: Vec<Vec<ResolvedPeer>>,
     /// Whether the target is playdead's own namespace, and its routable addresses carry the traffic with a peer.
@@ -57,7 +55,6 @@ impl FaultPlan {
             rules,
             peer_pids: processes.pids,
             peer_sockets: processes.sockets,
-            live_senders: HashSet::new(),
             host_names: Vec::new(),
             needs_addresses: false,
             notes,

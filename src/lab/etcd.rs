@@ -11,6 +11,7 @@ use nix::sys::signal::Signal;
 use super::layout::{Layout, PRIVATE_PREFIX, Role};
 use super::nodes::Node;
 use super::process::{DYING, Process, wait_until};
+use crate::id::ProcessId;
 use crate::linux::process::output::last_line;
 use crate::linux::process::privilege::in_own_session;
 use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool, find_on_path};
@@ -170,7 +171,7 @@ pub(super) fn spawn(node: &Node) -> Result<Process> {
     let ns = node.namespace()?;
     let child =
         ns.run_with_etc(|| etcd.spawn())?.with_context(|| format!("cannot start {program} on {}", node.name))?;
-    Process::new(child.id(), &ns)
+    Process::new(ProcessId::of_child(&child), &ns)
 }
 
 /// Reads the program and its flags, one per line. Release 08086de stored only `flags`, and ran the etcd on the `PATH`.
@@ -203,7 +204,7 @@ fn processes(node: &Node) -> Result<Vec<Process>> {
 ///
 /// # Errors
 /// When it runs already, cannot be started, or ends at once.
-pub fn start(node: &Node) -> Result<u32> {
+pub fn start(node: &Node) -> Result<ProcessId> {
     ensure_etcd(node)?;
     if let Some(process) = running(node)? {
         bail!("etcd is already running on {} (pid {})", node.name, process.pid);
@@ -230,7 +231,7 @@ pub fn start(node: &Node) -> Result<u32> {
 ///
 /// # Errors
 /// When it does not run, or cannot be killed.
-pub fn kill(node: &Node) -> Result<u32> {
+pub fn kill(node: &Node) -> Result<ProcessId> {
     signal(node, &[Signal::SIGKILL], |process| process.wait_for_end(DYING))
 }
 
@@ -239,7 +240,7 @@ pub fn kill(node: &Node) -> Result<u32> {
 ///
 /// # Errors
 /// When it does not run, or has not ended after 30 s.
-pub fn stop(node: &Node) -> Result<u32> {
+pub fn stop(node: &Node) -> Result<ProcessId> {
     signal(node, &[Signal::SIGTERM, Signal::SIGCONT], |process| process.wait_for_end(STOP_TIMEOUT))
 }
 
@@ -247,7 +248,7 @@ pub fn stop(node: &Node) -> Result<u32> {
 ///
 /// # Errors
 /// When it does not run.
-pub fn pause(node: &Node) -> Result<u32> {
+pub fn pause(node: &Node) -> Result<ProcessId> {
     signal(node, &[Signal::SIGSTOP], |process| process.wait_for_stop(true, SIGNAL_TIMEOUT))
 }
 
@@ -255,11 +256,11 @@ pub fn pause(node: &Node) -> Result<u32> {
 ///
 /// # Errors
 /// When it does not run.
-pub fn resume(node: &Node) -> Result<u32> {
+pub fn resume(node: &Node) -> Result<ProcessId> {
     signal(node, &[Signal::SIGCONT], |process| process.wait_for_stop(false, SIGNAL_TIMEOUT))
 }
 
-fn signal(node: &Node, signals: &[Signal], wait: impl Fn(&Process) -> Result<()>) -> Result<u32> {
+fn signal(node: &Node, signals: &[Signal], wait: impl Fn(&Process) -> Result<()>) -> Result<ProcessId> {
     ensure_etcd(node)?;
     let all = processes(node)?;
     let first = all.first().with_context(|| {

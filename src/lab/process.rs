@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 
+use crate::id::{NetnsId, ProcessId};
 use crate::linux::netns::NetNs;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::table::ProcessTable;
@@ -19,8 +19,8 @@ pub(super) const DYING: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Process {
     /// Its id.
-    pub(super) pid: u32,
-    ns: (u64, u64),
+    pub(super) pid: ProcessId,
+    ns: NetnsId,
 }
 
 impl Process {
@@ -28,7 +28,7 @@ impl Process {
     ///
     /// # Errors
     /// Fails if the namespace cannot be identified.
-    pub(super) fn new(pid: u32, ns: &NetNs) -> Result<Self> {
+    pub(super) fn new(pid: ProcessId, ns: &NetNs) -> Result<Self> {
         Ok(Self { pid, ns: ns.id()? })
     }
 
@@ -39,7 +39,7 @@ impl Process {
     pub(super) fn all_in(ns: &NetNs) -> Result<Vec<Self>> {
         let id = ns.id()?;
         let pids = ProcessTable::default().in_netns(id);
-        Ok(pids.into_iter().filter(|pid| *pid != std::process::id()).map(|pid| Self { pid, ns: id }).collect())
+        Ok(pids.into_iter().filter(|pid| *pid != ProcessId::own()).map(|pid| Self { pid, ns: id }).collect())
     }
 
     /// Whether the process is still running or stopped in the namespace. A zombie has already left its namespaces, and
@@ -49,7 +49,7 @@ impl Process {
     }
 
     /// Its network namespace; none once it has left all of its namespaces.
-    fn namespace(&self) -> Option<(u64, u64)> {
+    fn namespace(&self) -> Option<NetnsId> {
         NetNs::id_at(&NetNs::path_of_pid(self.pid)).ok()
     }
 
@@ -83,7 +83,7 @@ impl Process {
         if !self.is_alive() {
             return Ok(());
         }
-        match kill(Pid::from_raw(self.pid.cast_signed()), signal) {
+        match kill(self.pid.into(), signal) {
             Ok(()) | Err(Errno::ESRCH) => Ok(()),
             Err(errno) => Err(errno).with_context(|| format!("cannot send {signal} to process {}", self.pid)),
         }

@@ -4,6 +4,7 @@ use anyhow::Result;
 
 use super::nodes::{self, Node};
 use super::{etcd, link};
+use crate::id::ProcessId;
 
 /// The current state of a node.
 #[derive(Debug)]
@@ -22,7 +23,7 @@ pub struct NodeStatus {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EtcdStatus {
     /// The PID, or `None` if etcd is not running.
-    pub pid: Option<u32>,
+    pub pid: Option<ProcessId>,
     /// Whether it is stopped by a signal.
     pub paused: bool,
 }

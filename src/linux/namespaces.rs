@@ -11,6 +11,7 @@ use anyhow::{Context, Result};
 use super::is_out_of_resources;
 use super::netns::NetNs;
 use super::process::table::ProcessTable;
+use crate::id::{NetnsId, ProcessId};
 
 /// An open namespace, and what led to it first.
 pub(crate) struct Found {
@@ -21,7 +22,7 @@ pub(crate) struct Found {
 pub(crate) enum Origin {
     Current,
     Named(String),
-    Process(u32),
+    Process(ProcessId),
 }
 
 impl Origin {
@@ -46,12 +47,12 @@ pub(crate) fn all(processes: Arc<ProcessTable>) -> Result<impl Iterator<Item = R
 }
 
 /// Searches [`all`] namespaces for the one with this [`id`](NetNs::id).
-pub(crate) fn with_id(id: (u64, u64)) -> Result<NetNs> {
+pub(crate) fn with_id(id: NetnsId) -> Result<NetNs> {
     let mut namespaces = all(Arc::default())?.flatten().map(|found| found.ns);
     namespaces.find(|ns| ns.id().ok() == Some(id)).context("the namespace is gone")
 }
 
-fn open_if_new(origin: Origin, seen: &mut HashSet<(u64, u64)>) -> Option<Result<Found>> {
+fn open_if_new(origin: Origin, seen: &mut HashSet<NetnsId>) -> Option<Result<Found>> {
     let path = origin.path()?;
     if !seen.insert(NetNs::id_at(&path).ok()?) {
         return None;

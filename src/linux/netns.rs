@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::file;
 use super::thread::on_own_thread;
 use crate::error::{Missing, NotRunning};
+use crate::id::{NetnsId, ProcessId};
 
 /// Where `ip netns` keeps its names; ours are compatible with it.
 pub const NAMES: &str = "/run/netns";
@@ -62,13 +63,13 @@ pub struct NetNs {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct NetNsLocator {
     origin: Origin,
-    id: (u64, u64),
+    id: NetnsId,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 enum Origin {
     Named(String),
-    Container(u32),
+    Container(ProcessId),
     Path(PathBuf),
 }
 
@@ -104,7 +105,7 @@ impl NetNs {
     }
 
     /// The namespace of a running process.
-    pub fn of_pid(pid: u32) -> Result<Self> {
+    pub fn of_pid(pid: ProcessId) -> Result<Self> {
         if has_proc() && matches!(Self::path_of_pid(pid).try_exists(), Ok(false)) {
             bail!(NotRunning::not_found(format!("no such process: {pid}")));
         }
@@ -113,7 +114,7 @@ impl NetNs {
 
     /// Opens the namespace of a container's process. Name lookups in it use the container's own hosts file and name
     /// servers, if it has them.
-    pub fn of_container(pid: u32) -> Result<Self> {
+    pub fn of_container(pid: ProcessId) -> Result<Self> {
         let mut ns = Self::of_pid(pid)?;
         // The container controls these paths. They may be symbolic links to anywhere in it, pipes or devices.
         let root = PathBuf::from(format!("/proc/{pid}/root"));
@@ -162,16 +163,16 @@ impl NetNs {
         Some(File::from(owner.ok()?).metadata().ok()?.ino())
     }
 
-    /// Device and inode: equal for two handles on the same namespace.
-    pub fn id(&self) -> Result<(u64, u64)> {
+    /// Equal for two handles on the same namespace.
+    pub fn id(&self) -> Result<NetnsId> {
         let meta = self.file.metadata()?;
-        Ok((meta.dev(), meta.ino()))
+        Ok(NetnsId { device: meta.dev(), inode: meta.ino() })
     }
 
     /// An identity that is unique across hosts.
     pub fn global_id(&self) -> Result<String> {
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").context("cannot read the boot ID")?;
-        let (device, inode) = self.id()?;
+        let NetnsId { device, inode } = self.id()?;
         Ok(format!("{} {device} {inode}", boot.trim()))
     }
 
@@ -182,13 +183,13 @@ impl NetNs {
 
     /// Returns the [`id`](Self::id) of the namespace at a path without opening it, because a host can have more
     /// processes than the limit of open files.
-    pub fn id_at(path: &Path) -> std::io::Result<(u64, u64)> {
+    pub fn id_at(path: &Path) -> std::io::Result<NetnsId> {
         let meta = path.metadata()?;
-        Ok((meta.dev(), meta.ino()))
+        Ok(NetnsId { device: meta.dev(), inode: meta.ino() })
     }
 
     /// The process by which the namespace was opened.
-    pub(crate) fn pid(&self) -> Option<u32> {
+    pub(crate) fn pid(&self) -> Option<ProcessId> {
         self.path.to_str()?.strip_prefix("/proc/")?.strip_suffix("/ns/net")?.parse().ok()
     }
 
@@ -202,7 +203,7 @@ impl NetNs {
     }
 
     /// The path of a process's namespace file.
-    pub fn path_of_pid(pid: u32) -> PathBuf {
+    pub fn path_of_pid(pid: ProcessId) -> PathBuf {
         PathBuf::from(format!("/proc/{pid}/ns/net"))
     }
 

@@ -23,6 +23,7 @@ use super::verify::{VerifyReport, verify_from};
 use crate::cluster::{Access, Aliases, Cluster, EtcdCluster, ExportedCluster};
 use crate::error::Missing;
 use crate::fault::ProgramScope;
+use crate::id::ProcessId;
 use crate::inject::{FaultContext, Program, Sockets};
 use crate::linux::thread::lock;
 use crate::probe::Report;
@@ -96,7 +97,7 @@ impl Executor {
     }
 
     /// Moves a new process into the scope of a command, before it executes its program. Does nothing for other scopes.
-    pub(crate) fn add_to_scope(&self, scope: &ProgramScope, pid: u32) -> Result<()> {
+    pub(crate) fn add_to_scope(&self, scope: &ProgramScope, pid: ProcessId) -> Result<()> {
         if !matches!(scope, ProgramScope::Command(_)) {
             return Ok(());
         }

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use super::request::ObserveRequest;
 use super::sudo::{Call, ObserverCall, Sudo};
 use crate::cluster::Cluster;
+use crate::id::ProcessId;
 use crate::inject::{ClientObserver, Sample, deduplicate};
 
 /// The methods are those of [`ClientObserver`]. Dropping it ends the observation.
@@ -47,7 +48,7 @@ impl ObserverHandle {
         }
     }
 
-    pub(crate) fn add(&mut self, pid: u32) -> Result<()> {
+    pub(crate) fn add(&mut self, pid: ProcessId) -> Result<()> {
         self.call(ObserverCall::Add(pid), |observer| observer.add(pid))
     }
 

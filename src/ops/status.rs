@@ -10,6 +10,7 @@ use super::remote::{Operation, call_all};
 use super::targets::SearchTargets;
 use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
 use crate::fault::{Contact, Name, PartitionExtent};
+use crate::id::ProcessId;
 use crate::inject::{
     ActiveFault, BothHits, FaultDocument, FaultView, Listing, NetnsSelector, ShareCount, Surveyed, contacts, faults_of,
     owners,
@@ -36,7 +37,7 @@ pub(crate) struct FaultStatus {
     pub(crate) lease_ms: Option<u64>,
     pub(crate) left_ms: Option<u64>,
     pub(crate) held: bool,
-    pub(crate) holder_pid: Option<u32>,
+    pub(crate) holder_pid: Option<ProcessId>,
     pub(crate) hits: BothHits,
     /// Only for a scoped fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]

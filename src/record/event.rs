@@ -4,6 +4,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::round::RoundReport;
+use crate::id::ProcessId;
 use crate::mask::mask;
 
 /// The version of the record. It increases when a field is removed or changes its meaning.
@@ -69,7 +70,7 @@ pub(crate) enum Event {
     Node {
         node: String,
         did: String,
-        pid: Option<u32>,
+        pid: Option<ProcessId>,
     },
     Command {
         command: String,

@@ -7,6 +7,8 @@ use std::net::SocketAddr;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::id::ProcessId;
+
 /// Shorter pauses are common on a busy machine, and get no remark.
 const NOTABLE_PAUSE_MS: f64 = 500.0;
 
@@ -126,7 +128,7 @@ pub(crate) struct StuckConnection {
     pub(crate) local: SocketAddr,
     pub(crate) remote: SocketAddr,
     /// The process is unknown if a whole namespace counts as the client.
-    pub(crate) pid: Option<u32>,
+    pub(crate) pid: Option<ProcessId>,
     pub(crate) process: Option<String>,
     pub(crate) waited_ms: f64,
     /// What the kernel was going to send by itself at the end of that wait.

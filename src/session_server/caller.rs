@@ -103,6 +103,7 @@ mod tests {
     use super::*;
     use crate::cluster::{Node, OtherNames};
     use crate::error::{exit_code, needs_sudo};
+    use crate::id::ProcessId;
 
     fn netns(name: &str) -> NetnsSelector {
         NetnsSelector::NetNs(name.into())
@@ -126,7 +127,12 @@ mod tests {
 
     #[test]
     fn a_path_is_rejected_among_any_other_targets() {
-        let allowed = [NetnsSelector::Here, netns("n1"), NetnsSelector::Pid(1), NetnsSelector::Container("/db".into())];
+        let allowed = [
+            NetnsSelector::Here,
+            netns("n1"),
+            NetnsSelector::Pid(ProcessId::INIT),
+            NetnsSelector::Container("/db".into()),
+        ];
         let mut selectors = Vec::from(allowed.map(TargetSelector::Namespace));
         selectors.push(TargetSelector::Node("db".into()));
         reject_paths(&selectors).unwrap();

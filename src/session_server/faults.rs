@@ -11,6 +11,7 @@ use super::target::RequestTarget;
 use crate::api::Counters;
 use crate::error::Usage;
 use crate::fault::{Name, Note, in_place};
+use crate::id::NetnsId;
 use crate::inject::{
     Backend, Cause, FaultHandle, FlapEvent, HealedFault, LocalBackend, NetnsSelector, NetnsTarget, Packets, Sockets,
 };
@@ -41,7 +42,7 @@ impl Faults {
 
     pub(super) fn commit(
         &mut self,
-        namespace: Option<(u64, u64)>,
+        namespace: Option<NetnsId>,
         prepared: Prepared,
         key: Option<String>,
     ) -> Result<Value> {
@@ -65,12 +66,7 @@ impl Faults {
     }
 
     /// Takes ownership of a new fault, unless what it has replaced cannot be healed.
-    pub(super) fn keep(
-        &mut self,
-        namespace: Option<(u64, u64)>,
-        fault: SessionFault,
-        key: Option<String>,
-    ) -> Result<()> {
+    pub(super) fn keep(&mut self, namespace: Option<NetnsId>, fault: SessionFault, key: Option<String>) -> Result<()> {
         let Some(name) = fault.backend().fault().name().cloned() else { return Ok(()) };
         let slot = Slot { namespace, name };
         if let Err(error) = self.replace(&slot, fault) {

@@ -9,6 +9,7 @@ use super::keys::Slot;
 use super::target::RequestTarget;
 use crate::error::NotRunning;
 use crate::fault::Name;
+use crate::id::NetnsId;
 use crate::inject::{self, ActiveFault, NetnsTarget, find_active, is_about, may_be_peer};
 use crate::linux::netlink::nft::Nft;
 use crate::ops::{self, DropReport, FaultLocation, HealReport, HealRequest, SearchTargets};
@@ -151,7 +152,7 @@ fn unlisted_target<'a>(
     slot: &Slot,
     fault: &'a SessionFault,
     target: &RequestTarget,
-    namespace: Option<(u64, u64)>,
+    namespace: Option<NetnsId>,
 ) -> Option<&'a NetnsTarget> {
     targets(fault).find(|own| {
         let is_current = slot.namespace.or_else(|| own.ns.id().ok()) == namespace;

@@ -7,13 +7,14 @@ use anyhow::{Context, Result, bail};
 
 use crate::error::Usage;
 use crate::fault::Name;
+use crate::id::NetnsId;
 use crate::inject::HealedFault;
 
 /// A name is unique only within a namespace.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Slot {
     /// `None` for a partition.
-    pub(super) namespace: Option<(u64, u64)>,
+    pub(super) namespace: Option<NetnsId>,
     pub(super) name: Name,
 }
 
@@ -75,7 +76,7 @@ mod tests {
     use crate::inject::FaultEvidence;
 
     fn slot(inode: u64) -> Slot {
-        Slot { namespace: Some((0, inode)), name: "db".parse().unwrap() }
+        Slot { namespace: Some(NetnsId { device: 0, inode }), name: "db".parse().unwrap() }
     }
 
     fn healed(packets: u64) -> HealedFault {

@@ -13,6 +13,7 @@ use crate::error::Usage;
 use crate::fault::{
     FaultRequest, FlapSchedule, HitCheck, Lifetime, Name, Overrides, PartitionRequest, ProgramScope, time,
 };
+use crate::id::ProcessId;
 use crate::inject::{NetnsTarget, PlanOptions, Sockets, apply_flap};
 use crate::linux::process;
 use crate::ops::{self, Executor, Injection, PrepareOptions, Prepared, Subject, Targets};
@@ -49,7 +50,7 @@ fn parse_scope(text: &str) -> Result<ProgramScope, String> {
     match text.split_once(':') {
         Some(("pid" | "unit", _)) => ProgramScope::parse_running(text),
         Some(("process", pid)) => {
-            let client = process::ancestors(std::process::id()).skip(1).find(|ancestor| ancestor.to_string() == pid);
+            let client = process::ancestors(ProcessId::own()).skip(1).find(|ancestor| ancestor.to_string() == pid);
             client.map(ProgramScope::Pid).ok_or_else(|| {
                 format!(
                     "process {pid:?} did not start this session; the scope of a client needs a session on its own host"

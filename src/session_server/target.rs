@@ -5,6 +5,7 @@ use serde_json::{Map, Value};
 
 use crate::cluster::NamedSelector;
 use crate::error::Usage;
+use crate::id::{NetnsId, ProcessId};
 use crate::inject::{NetnsSelector, NetnsTarget};
 use crate::linux::netns::NetNs;
 
@@ -34,7 +35,7 @@ impl RequestTarget {
         self.named.as_ref() == Some(&other.origin)
     }
 
-    pub(super) fn namespace(&self) -> Option<(u64, u64)> {
+    pub(super) fn namespace(&self) -> Option<NetnsId> {
         self.opened.as_ref().ok()?.ns.id().ok()
     }
 }
@@ -64,7 +65,7 @@ pub(super) fn take_selector(request: &mut Map<String, Value>) -> Result<Option<N
         "pod" => NetnsSelector::Pod(name.ok_or_else(|| wrong("NAMESPACE/NAME"))?),
         _ => {
             let pid = value.as_u64().and_then(|pid| u32::try_from(pid).ok()).filter(|pid| *pid > 0);
-            NetnsSelector::Pid(pid.ok_or_else(|| wrong("a process ID"))?)
+            NetnsSelector::Pid(ProcessId(pid.ok_or_else(|| wrong("a process ID"))?))
         }
     }))
 }
@@ -98,7 +99,7 @@ mod tests {
             (json!({ "netns": "n1" }), Some(NetnsSelector::NetNs("n1".into()))),
             (json!({ "container": "db" }), Some(NetnsSelector::Container("db".into()))),
             (json!({ "pod": "default/db" }), Some(NetnsSelector::Pod("default/db".into()))),
-            (json!({ "pid": 7 }), Some(NetnsSelector::Pid(7))),
+            (json!({ "pid": 7 }), Some(NetnsSelector::Pid(ProcessId(7)))),
         ] {
             let mut request = fields(target);
             request.insert("do".into(), "status".into());

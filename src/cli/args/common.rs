@@ -10,6 +10,7 @@ use super::check::CheckArgs;
 use super::kube::KubeArgs;
 use super::list;
 use crate::cluster::TlsFiles;
+use crate::id::ProcessId;
 use crate::inject::NetnsSelector;
 use crate::ops::TargetSelector;
 
@@ -59,7 +60,7 @@ pub(crate) struct PlaceArgs {
     ///
     /// Can be repeated, or take a comma-separated list.
     #[arg(long, value_name = "PID", value_delimiter = ',', hide_short_help = true)]
-    pub(crate) pid: Vec<u32>,
+    pub(crate) pid: Vec<ProcessId>,
 }
 
 impl PlaceArgs {

@@ -15,6 +15,7 @@ use crate::fault::time::duration;
 use crate::fault::{
     FaultRequest, Host, Kind, Members, PeerSpec, Ports, ProgramScope, parse_hosts, parse_list, parse_peers,
 };
+use crate::id::ProcessId;
 
 const ETCD: &str = "Loss of etcd";
 const CLIENT: &str = "Client";
@@ -287,7 +288,7 @@ impl DrillArgs {
             name: format!("drill-{:08x}", fastrand::u32(..)).parse().ok(),
             with: entries(&self.with),
             except: entries(&self.except),
-            scope: self.scope.clone().or_else(|| (self.jobs() > 1).then(|| ProgramScope::Command(std::process::id()))),
+            scope: self.scope.clone().or_else(|| (self.jobs() > 1).then(|| ProgramScope::Command(ProcessId::own()))),
             connects_to: self.connects_to.as_deref().map(entries),
             allow_lockout: self.allow_lockout || self.dry_run,
             allow_host_network: self.allow_host_network,

@@ -1,6 +1,7 @@
 //! The value of `--scope`.
 
 use crate::fault::ProgramScope;
+use crate::id::ProcessId;
 
 pub(super) const SCOPE_HELP: &str = "Only this program: `command`, `pid:PID` or `unit:NAME`";
 
@@ -15,5 +16,5 @@ The target must be the program's own network namespace. Behind a proxy or NAT, n
 connects to. Needs Linux 5.13 and a writable cgroup v2 mount.";
 
 pub(super) fn parse_scope(text: &str) -> Result<ProgramScope, String> {
-    if text == "command" { Ok(ProgramScope::Command(std::process::id())) } else { ProgramScope::parse_running(text) }
+    if text == "command" { Ok(ProgramScope::Command(ProcessId::own())) } else { ProgramScope::parse_running(text) }
 }

@@ -37,7 +37,7 @@ fn inspect_server_socket(endpoint: &Endpoint, client: SocketAddr) -> Live {
     let reason = "the port is open, but the process does not respond".to_owned();
     let socket = endpoint.server_ns.and_then(|ns| Snapshot::of(ns).look_up(&[(endpoint.address, client)]).ok());
     match socket.as_deref() {
-        Some([socket]) if socket.accepted && socket.state == TcpState::CloseWait && socket.unsent == 0 => Live::Yes,
+        Some([socket]) if socket.is_held() && socket.state == TcpState::CloseWait && socket.unsent == 0 => Live::Yes,
         Some(_) => Live::No(reason),
         None => Live::Unknown(reason),
     }

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::check::Check;
+use crate::id::ProcessId;
 use crate::linux::process::settings;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -76,7 +77,7 @@ impl<'a> Settings<'a> {
         Self { check, keys: keys(check), words: texts.into_iter().flat_map(|text| words(text)).collect() }
     }
 
-    pub(crate) fn of_process(check: &'a Check, pid: u32) -> Self {
+    pub(crate) fn of_process(check: &'a Check, pid: ProcessId) -> Self {
         let arguments = settings::arguments(pid);
         let mut settings = Self::new(check, arguments.iter().chain(&settings::environment(pid)));
         match (check, &arguments[..]) {
@@ -94,7 +95,7 @@ impl<'a> Settings<'a> {
         settings
     }
 
-    fn add_files(&mut self, pid: u32, path: &str) {
+    fn add_files(&mut self, pid: ProcessId, path: &str) {
         self.words.extend(settings::read_files(pid, path).iter().flat_map(|text| words(text)));
     }
 

@@ -15,6 +15,7 @@ use super::{KubeSource, compose, lab, toml_errors};
 use crate::cluster::check::{Access, Check, TlsFiles};
 use crate::cluster::node::{Commands, Node, NodeLocation, PortOrigin, check_name};
 use crate::cluster::via::Via;
+use crate::id::ProcessId;
 use crate::inject::NetnsSelector;
 use crate::linux::file::{open_path, path_of, read_found};
 use crate::linux::process::privilege::{as_caller, sudo_user};
@@ -46,7 +47,7 @@ impl TryFrom<String> for Name {
 #[serde(rename_all = "kebab-case", deny_unknown_fields, expecting = "a table, such as { netns = \"NAME\" }")]
 struct Raw {
     netns: Option<String>,
-    pid: Option<u32>,
+    pid: Option<ProcessId>,
     container: Option<String>,
     pod: Option<String>,
     node: Option<String>,

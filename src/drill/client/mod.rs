@@ -22,6 +22,7 @@ use self::requests::Requests;
 use crate::drill::context::RoundContext;
 use crate::drill::judge::Observed;
 use crate::drill::spec::{Drill, Judge};
+use crate::id::ProcessId;
 use crate::linux::process::Stat;
 use crate::linux::thread::lock;
 use crate::ops::{Inside, ObserverHandle};
@@ -39,7 +40,7 @@ pub(super) struct Client {
     /// With the number of its operation in the trace, if it is a run of a command.
     run: Option<(Process, Option<usize>)>,
     /// The first process of a service that is already running, until it exits.
-    pub(super) main_process: Option<(u32, Stat)>,
+    pub(super) main_process: Option<(ProcessId, Stat)>,
     pub(super) requests: Option<Requests>,
     pub(super) always: Option<Check>,
     pub(super) when_alone: Option<Check>,

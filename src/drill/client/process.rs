@@ -16,6 +16,7 @@ use crate::cleanup::job::Job;
 use crate::drill::context::ETCDCTL_ENDPOINTS;
 use crate::drill::spec::{Patterns, Stream};
 use crate::error::Missing;
+use crate::id::ProcessId;
 use crate::linux::netns::NetNs;
 use crate::linux::process::privilege::Privilege;
 use crate::linux::process::pty;
@@ -88,7 +89,7 @@ impl Launcher {
             }?;
             // The shell is still waiting for its command.
             if is_observed {
-                self.observer.add(child.id())?;
+                self.observer.add(ProcessId::of_child(&child))?;
             }
             Ok(child)
         })?;

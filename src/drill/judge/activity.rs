@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::fault::Contact;
+use crate::id::{Inode, ProcessId};
 use crate::inject::{Exchange, Flow, PeerConnection, Sample};
-use crate::linux::netlink::sockets::{TcpActivity, TcpTimer};
+use crate::linux::netlink::sockets::{Socket, TcpState, TcpTimer};
 
 /// The longest time for which Linux delays an ACK.
 const MAX_ACK_DELAY: Duration = Duration::from_millis(200);
@@ -19,7 +20,7 @@ pub(in crate::drill) struct Activity {
     /// Every connection with the peer that a sample has shown as connecting or established.
     pub(super) connections: Vec<Connection>,
     /// The positions in `connections` of those that the client has not closed, by inode.
-    open: HashMap<u32, usize>,
+    open: HashMap<Inode, usize>,
     sample_times: Vec<Duration>,
     /// See [`Sample::blind_spot`].
     pub(super) blind_spot: Option<String>,
@@ -30,7 +31,7 @@ pub(in crate::drill) struct Activity {
     /// See [`Sample::has_whole_namespace`].
     pub(super) has_whole_namespace: bool,
     /// The [`Sample::bystanders`], each with the last sample that had it.
-    pub(super) bystanders: BTreeMap<(u32, String), Duration>,
+    pub(super) bystanders: BTreeMap<(ProcessId, String), Duration>,
     /// The other programs that count as part of the client.
     pub(in crate::drill) followed: Vec<String>,
 }
@@ -114,7 +115,7 @@ impl Activity {
             let inode = seen.tcp.inode;
             let position = match previous.remove(&inode) {
                 Some(position) => position,
-                None if seen.tcp.is_connecting || seen.tcp.is_established => {
+                None if matches!(seen.tcp.state, TcpState::SynSent | TcpState::Established) => {
                     self.connections.push(Connection::new(at, &seen));
                     self.connections.len() - 1
                 }
@@ -176,7 +177,7 @@ impl Activity {
 
     pub(in crate::drill) fn has_peer_answered(&self) -> bool {
         self.exchanges(Flow::Received).any(|timed| timed.exchange.is_peer)
-            || self.connections.iter().any(|connection| connection.last.tcp.is_established)
+            || self.connections.iter().any(|connection| connection.last.tcp.is_established())
     }
 
     /// The open connections that the client has written to or read from after `since`.
@@ -228,7 +229,7 @@ impl Activity {
 
 impl Connection {
     fn new(at: Duration, seen: &PeerConnection) -> Self {
-        let tcp = TcpActivity {
+        let tcp = Socket {
             written: 0,
             acknowledged: 0,
             received: 0,
@@ -280,7 +281,8 @@ impl Connection {
     fn update(&mut self, at: Duration, seen: PeerConnection) {
         let (before, now, earlier_wait) = (self.last.tcp, seen.tcp, self.current_wait());
         let (has_written, has_received) = (now.written > before.written, now.received > before.received);
-        let is_waiting = now.is_established && (is_unanswered(&before, &now, earlier_wait) || now.is_unacknowledged());
+        let is_waiting =
+            now.is_established() && (is_unanswered(&before, &now, earlier_wait) || now.is_unacknowledged());
         let continued = earlier_wait.filter(|_| is_waiting && !has_written && !has_received);
         // A busy connection has a new wait in each sample. Dropping those bounds the list.
         if continued.is_some() || earlier_wait.is_some_and(|wait| wait.from == wait.until) {
@@ -301,13 +303,13 @@ impl Connection {
             self.transfers.push(Transfer::between(at, &before, &now));
         }
         self.update_timer(at, &now);
-        if now.is_established {
+        if now.is_established() {
             self.last_established = at;
         }
         (self.last, self.last_seen) = (seen, at);
     }
 
-    fn update_timer(&mut self, at: Duration, now: &TcpActivity) {
+    fn update_timer(&mut self, at: Duration, now: &Socket) {
         let (timer, left) = now.timer.unzip();
         let expiry = left.map(|left| at + left).unwrap_or_default();
         let is_same = |last: &TimerChange| last.timer == timer && last.expiry.abs_diff(expiry) <= TIMER_JITTER;
@@ -318,7 +320,7 @@ impl Connection {
 }
 
 impl Transfer {
-    fn between(at: Duration, before: &TcpActivity, now: &TcpActivity) -> Self {
+    fn between(at: Duration, before: &Socket, now: &Socket) -> Self {
         let bytes_received = now.received.saturating_sub(before.received);
         let segments_received = u64::from(now.segments_received.wrapping_sub(before.segments_received));
         let full_segments = bytes_received / u64::from(now.segment_size.max(1));
@@ -332,7 +334,7 @@ impl Transfer {
 }
 
 /// Whether the client has written after the last data that it received.
-fn is_unanswered(before: &TcpActivity, now: &TcpActivity, earlier_wait: Option<Wait>) -> bool {
+fn is_unanswered(before: &Socket, now: &Socket, earlier_wait: Option<Wait>) -> bool {
     let (has_written, has_received) = (now.written > before.written, now.received > before.received);
     // If a write and a receipt fall into one tick, the ACK shows their order. A write after the receipt carries that
     // ACK. Otherwise it is sent alone, possibly after a delay. Only the first reply always gets its own ACK.

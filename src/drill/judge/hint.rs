@@ -7,6 +7,7 @@ use super::measured::Measured;
 use super::stalls::{Stall, Stalled};
 use super::{Doubt, Evidence, MARGIN};
 use crate::drill::spec::DrillKind;
+use crate::id::ProcessId;
 use crate::inject::Flow;
 
 const BLOCKING_RECONNECT: &str =
@@ -214,7 +215,7 @@ impl Evidence<'_> {
     }
 
     /// Another program whose connection the fault has affected, if the client uses neither the peer nor another server.
-    fn affected_bystander(&self) -> Option<&(u32, String)> {
+    fn affected_bystander(&self) -> Option<&(ProcessId, String)> {
         let has_hits = self.fault.evidence.packets.is_some_and(|packets| packets != [0, 0].into());
         if !has_hits || self.sockets.has_contacted_peer() || self.server_instead_of_peer().is_some() {
             return None;

@@ -49,7 +49,7 @@ impl Activity {
     }
 
     pub(in crate::drill) fn connected_peers(&self) -> BTreeSet<SocketAddr> {
-        let established = self.open_connections().filter(|connection| connection.last.tcp.is_established);
+        let established = self.open_connections().filter(|connection| connection.last.tcp.is_established());
         established.map(|connection| connection.last.tcp.remote).collect()
     }
 

@@ -212,7 +212,7 @@ impl Evidence<'_> {
             connection.first_seen <= self.fault.injected
                 && self.stream_silence(connection).is_none()
                 && connection.closed.is_none()
-                && connection.last.tcp.is_established
+                && connection.last.tcp.is_established()
                 && !is_used
         };
         if self.fault.kind.loses_connections() { self.sockets.connections.iter().filter(is_idle).count() } else { 0 }

@@ -275,5 +275,5 @@ impl Round<'_> {
 
 /// The scope of the client of the round that runs on this thread.
 pub(super) fn scope_of_current_thread() -> ProgramScope {
-    ProgramScope::Command(nix::unistd::gettid().as_raw().cast_unsigned())
+    ProgramScope::Command(nix::unistd::gettid().into())
 }

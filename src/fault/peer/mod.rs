@@ -16,6 +16,8 @@ use std::str::FromStr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use crate::id::ProcessId;
+
 pub(crate) use json::deserialize_peers;
 pub(crate) use parse::parse_endpoint;
 pub use parse::parse_peers;
@@ -87,7 +89,7 @@ pub enum Host {
     /// The target in which the fault is injected, written as `:PORT` or by giving no peer.
     Itself,
     /// A process in the target namespace, with all ports that it serves.
-    Process(u32),
+    Process(ProcessId),
     /// A service or scope of systemd, like `etcd.service`, with all ports that its processes serve.
     Unit(String),
     /// Members of a live etcd cluster.

@@ -19,9 +19,8 @@ use crate::fault::{Fault, Lifetime, Name, Note, ResolvedPeer, in_place, list_pee
 use crate::inject::companion;
 use crate::inject::evidence::escape::{FaultView, LeakChecks, Stage};
 use crate::inject::evidence::leak::LeakWatch;
-use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
-use crate::inject::evidence::witness::{Activity, Recording, WitnessSearch};
+use crate::inject::evidence::witness::{Recording, WitnessSearch};
 use crate::inject::evidence::{read_back, scope};
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::heal::delete::{Removed, Selection, Site, remove};
@@ -32,7 +31,7 @@ use crate::inject::read::active::{ActiveFault, overlap_note};
 use crate::inject::read::counters::{BothHits, Packets};
 use crate::inject::read::survey::{Survey, complete, counted};
 use crate::inject::read::tables::search;
-use crate::inject::scope::{record_open_sockets, sweep};
+use crate::inject::scope::record_open_sockets;
 use crate::inject::slow::{Dropped, RunningLine, late_devices};
 use crate::inject::transaction::{conflicts, own, undo};
 use crate::linux::netlink::nft::Nft;
@@ -230,34 +229,7 @@ impl LocalFault {
         })
     }
 
-    /// Ends the open connections that a steady fault ends, and starts its checks. Rolls the fault back on an error.
-    pub(super) fn take_effect(self) -> Result<Self> {
-        self.or_roll_back(|fault| {
-            for part in fault.active_parts() {
-                let surroundings = Surroundings::of(&part.plan);
-                part.witnesses.start(&part.plan, &surroundings, Activity::Steady);
-                // The leak baseline must follow the closes. Without any, it can share the list of sockets.
-                if !connections::closes_any(&part.plan.fault) {
-                    part.leaks.start(&part.plan, &surroundings);
-                }
-            }
-            for part in &mut fault.parts {
-                let closed = part.close_connections(&part.replaced);
-                part.closed = closed.with_context(|| in_place(&part.plan.place.label))?;
-            }
-            for part in fault.active_parts().filter(|part| connections::closes_any(&part.plan.fault)) {
-                part.leaks.start(&part.plan, &Surroundings::of(&part.plan));
-            }
-
-            // Nothing else would put back a server that only a replaced fault had moved.
-            if fault.parts.iter().flat_map(|part| &part.replaced).any(|old| old.moved.is_some()) {
-                sweep();
-            }
-            Ok(())
-        })
-    }
-
-    fn or_roll_back(mut self, step: impl FnOnce(&mut Self) -> Result<()>) -> Result<Self> {
+    pub(super) fn or_roll_back(mut self, step: impl FnOnce(&mut Self) -> Result<()>) -> Result<Self> {
         match step(&mut self) {
             Ok(()) => Ok(self),
             Err(error) => Err(self.roll_back(error)),
@@ -351,7 +323,7 @@ impl LocalPart {
     fn commit_companions(&mut self) -> Result<()> {
         for (plan, nft) in std::mem::take(&mut self.plan.companions) {
             let start = Instant::now();
-            let (_, inode) = self.plan.place.ns.id()?;
+            let inode = self.plan.place.ns.id()?.inode;
             let obsolete: Vec<_> = self.replaced.iter().map(|old| old.name.companion(inode)).collect();
             let replaced = companion::commit(&plan, &nft, &obsolete)?;
             self.companions.push(Self {
@@ -416,13 +388,8 @@ impl LocalPart {
     }
 
     fn read_recording(&self, nft: &Nft) -> Result<Recording> {
-        let mut recording = Recording::default();
-        recording.read(&self.plan, nft)?;
-        for companion in self.with_companions().skip(1) {
-            recording.read(&companion.plan, &Nft::open(&companion.plan.place.ns)?)?;
-        }
-        self.witnesses.complete(&self.plan, &mut recording)?;
-        Ok(recording)
+        let companions = self.with_companions().skip(1).map(|companion| &companion.plan);
+        self.witnesses.read_recording(&self.plan, nft, companions)
     }
 
     fn start_keepalive(&mut self, first_commit: Option<Instant>) -> Result<()> {
@@ -481,7 +448,7 @@ impl LocalPart {
 
     /// The names and final counts of the replaced faults.
     pub(crate) fn replaced_counts(&self) -> Vec<(Name, Packets)> {
-        let inode = self.plan.place.ns.id().unwrap_or_default().1;
+        let inode = self.plan.place.ns.id().map_or(0, |id| id.inode);
         let mut counts = Vec::new();
         for old in &self.replaced {
             let mut hits = old.hits();

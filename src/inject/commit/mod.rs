@@ -5,6 +5,7 @@
 
 mod committer;
 pub(super) mod connections;
+mod effect;
 mod keepalive;
 pub(super) mod local_fault;
 pub(super) mod takeover;
@@ -17,10 +18,11 @@ use anyhow::{Error, Result};
 
 use self::committer::{Committer, NetnsTransaction};
 use self::connections::Closed;
+use self::effect::CommittedRules;
 use self::local_fault::{LocalFault, LocalPart};
 use self::takeover::{Takeover, needs_takeover};
 use super::evidence::leak::LeakWatch;
-use super::evidence::witness::{WitnessSearch, record_live_senders, wait_for_pending_acks};
+use super::evidence::witness::{BeforeCommit, WitnessSearch};
 use super::fault_plan::{FaultPlan, FaultPlans};
 use super::preflight::Approved;
 use super::preflight::fallback;
@@ -52,13 +54,10 @@ pub(crate) fn commit(approved: Approved) -> Result<LocalFault> {
 ///
 /// # Errors
 /// Returns the first error, after rolling back.
-pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) -> Result<LocalFault> {
-    wait_for_pending_acks(approved.plans());
+pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) -> Result<CommittedRules> {
     let replace = approved.replaces();
     let mut planned = approved.into_plans();
-    for (plan, _) in &mut planned {
-        record_live_senders(plan);
-    }
+    let before_commit = BeforeCommit::read(&planned);
     let mut takeover = Takeover::default();
     loop {
         for (plan, _) in &mut planned {
@@ -69,7 +68,7 @@ pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) 
         let obsolete = BTreeSet::new();
         let committer = Committer::immediate(&planned, replace, &obsolete);
         let error = match retry_on_race(RACE_TIMEOUT, || committer.commit(committer.prepare()?)) {
-            Ok(transactions) => return into_local_fault(planned, transactions, &takeover).complete(),
+            Ok(transactions) => return complete(planned, before_commit, transactions, &takeover),
             Err(error) => error,
         };
 
@@ -120,12 +119,9 @@ pub(crate) fn commit_when(
     obsolete: &BTreeSet<Name>,
     ready: impl FnOnce(&FaultPlans) -> Result<()>,
 ) -> Result<LocalFault> {
-    wait_for_pending_acks(approved.plans());
     let replace = approved.replaces();
     let mut planned = approved.into_plans();
-    for (plan, _) in &mut planned {
-        record_live_senders(plan);
-    }
+    let before_commit = BeforeCommit::read(&planned);
     let mut prepared = prepare_in_advance(&mut planned, replace, obsolete)?;
 
     if let Err(error) = ready(&planned) {
@@ -151,7 +147,7 @@ pub(crate) fn commit_when(
             return Err(takeover.explain(error));
         }
     };
-    into_local_fault(planned, transactions, &takeover).complete()?.take_effect()
+    complete(planned, before_commit, transactions, &takeover)?.take_effect()
 }
 
 /// Builds and validates the transactions of a scheduled commit. Returns `None` if that needs a takeover, because the
@@ -198,11 +194,18 @@ fn dry_run(planned: &FaultPlans, replace: bool) -> Result<()> {
     retry_on_race(RACE_TIMEOUT, || committer.prepare()).map(drop)
 }
 
-/// Builds the fault from the plans whose transactions were committed.
-fn into_local_fault(plans: FaultPlans, transactions: Vec<Option<NetnsTransaction>>, takeover: &Takeover) -> LocalFault {
+/// Builds the fault from the plans whose transactions were committed, and completes its rules.
+fn complete(
+    plans: FaultPlans,
+    readings: Vec<BeforeCommit>,
+    transactions: Vec<Option<NetnsTransaction>>,
+    takeover: &Takeover,
+) -> Result<CommittedRules> {
     let mut parts = Vec::new();
+    let mut before_commit = Vec::new();
     let mut times = Vec::new();
-    for (index, ((plan, nft), transaction)) in plans.into_iter().zip(transactions).enumerate() {
+    for (index, (((plan, nft), reading), transaction)) in plans.into_iter().zip(readings).zip(transactions).enumerate()
+    {
         let Some(transaction) = transaction else { continue };
         let Some(committed) = transaction.committed else { continue };
 
@@ -223,11 +226,13 @@ fn into_local_fault(plans: FaultPlans, transactions: Vec<Option<NetnsTransaction
             witnesses: WitnessSearch::default(),
             companions: Vec::new(),
         });
+        before_commit.push(reading);
         times.push(committed.at);
     }
 
     let first_commit = times.iter().min().copied();
     let last_commit = times.iter().max().copied();
     let spread = first_commit.zip(last_commit).map_or(Duration::ZERO, |(first, last)| last - first);
-    LocalFault { parts, spread, last_commit }
+    let fault = LocalFault { parts, spread, last_commit }.complete()?;
+    Ok(CommittedRules { fault, before_commit })
 }

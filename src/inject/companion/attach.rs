@@ -14,6 +14,7 @@ use super::links::{Link, LinkFinder};
 use crate::error::Usage;
 use crate::fault::partition::shares::is_routable;
 use crate::fault::{Direction, Fault, Kind, NetnsFacts, Note, Proto, ResolvedPeer, in_place, list_peer_names};
+use crate::id::{NetnsId, ProcessId};
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::sockets::Sockets;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
@@ -52,7 +53,7 @@ enum FarEnd {
 #[derive(Default)]
 pub(in crate::inject) struct Companions {
     finder: LinkFinder,
-    far_ends: HashMap<(u64, u64), FarEnd>,
+    far_ends: HashMap<NetnsId, FarEnd>,
 }
 
 impl Companions {
@@ -125,7 +126,7 @@ fn inspect(target: &Rc<NetnsTarget>, sockets: &mut Sockets) -> Result<FarEnd> {
 fn add_companion(plan: &mut FaultPlan, snapshot: &Snapshot, devices: &[u32], upstream: &Upstream) -> Result<()> {
     let own = affected_addresses(plan, snapshot, |device| devices.contains(&device))?;
     let fault = Fault {
-        name: plan.fault.name.companion(plan.place.ns.id()?.1),
+        name: plan.fault.name.companion(plan.place.ns.id()?.inode),
         peers: other_peers(plan).cloned().collect(),
         connects_to: Vec::new(),
         with: own.iter().copied().map(IpNet::from).collect(),
@@ -138,7 +139,7 @@ fn add_companion(plan: &mut FaultPlan, snapshot: &Snapshot, devices: &[u32], ups
     let is_needed =
         !fault.peers.is_empty() && !own.is_empty() && is_nated(plan, snapshot, &own, upstream, &at_upstream)?;
     // A pod with `hostPID` sees its node as the namespace of PID 1.
-    let is_node = upstream.target.origin == NetnsSelector::Pid(1) && is_pod(&plan.place);
+    let is_node = upstream.target.origin == NetnsSelector::Pid(ProcessId::INIT) && is_pod(&plan.place);
     let place = if is_node { "on the pod's node".to_owned() } else { in_place(&upstream.target.label) };
 
     let mut draft = Draft::new(fault, NetnsFacts::default(), Ruleset { tables: Vec::new() });

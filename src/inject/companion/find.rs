@@ -20,7 +20,7 @@ pub(in crate::inject) fn find(found: &[Surveyed], is_selected: impl Fn(&ActiveFa
     let (mut upstreams, mut names) = (BTreeMap::<_, Rc<NetnsTarget>>::new(), BTreeSet::<Name>::new());
     for Surveyed { place, faults, .. } in found.iter().filter(|one| one.faults.iter().any(&is_selected)) {
         let mut add = || -> Result<()> {
-            let (_, inode) = place.ns.id()?;
+            let inode = place.ns.id()?.inode;
             names.extend(faults.iter().filter(|fault| is_selected(fault)).map(|fault| fault.name.companion(inode)));
             for upstream in finder.links_of(&Snapshot::of(&place.ns))?.into_iter().filter_map(|link| link.upstream) {
                 upstreams.insert(upstream.ns.id()?, upstream);

@@ -18,7 +18,6 @@ use super::commit;
 use super::commit::connections::Closed;
 use super::commit::local_fault::{LocalFault, LocalPart};
 use super::evidence::surroundings::Surroundings;
-use super::evidence::witness::Activity;
 use super::fault_plan::FaultPlan;
 use super::preflight::Approved;
 use super::read::counters::{BothHits, Packets};
@@ -87,10 +86,7 @@ impl Batches {
 
 impl Flapping {
     pub(crate) fn commit(approved: Approved) -> Result<Self> {
-        let fault = commit::commit_rules(approved, hold_inactive)?;
-        for part in fault.active_parts() {
-            part.witnesses.start(&part.plan, &Surroundings::of(&part.plan), Activity::Flapping);
-        }
+        let fault = commit::commit_rules(approved, hold_inactive)?.leave_inactive();
         let batches = fault.active_parts().flat_map(LocalPart::with_companions).map(Batches::new).collect();
         Ok(Self { fault, batches })
     }

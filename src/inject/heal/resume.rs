@@ -14,7 +14,7 @@ use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::elements;
 use crate::linux::net::tcp_resend::{Unheard, resend};
 use crate::linux::netlink::nft::Nft;
-use crate::linux::netlink::sockets::Ends;
+use crate::linux::netlink::sockets::{Ends, Socket};
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::{KnownConnection, Located, Snapshot, WantedPeer};
 use crate::nft::SAID;
@@ -35,7 +35,7 @@ pub(super) fn send_answers(ns: &NetNs, nft: &Nft, faults: &[ActiveFault]) -> Res
     }
 
     let snapshot = Snapshot::of(ns);
-    let here = by_key(snapshot.all_ends()?.iter().flat_map(|&(local, remote)| [(local, remote), (remote, local)]));
+    let here = by_key(snapshot.tcp_sockets()?.iter().flat_map(|one| [one.ends(), (one.remote, one.local)]));
     resend(ns, &mut said, |(key, sequence)| unheard(sequence, *here.get(&short(key))?))?;
     if said.is_empty() {
         return Ok(());
@@ -45,7 +45,7 @@ pub(super) fn send_answers(ns: &NetNs, nft: &Nft, faults: &[ActiveFault]) -> Res
     // sent in the process's own namespace.
     let wanted = said.iter().map(|(key, _)| WantedPeer::new(possible_addresses(key), [ShortKey(short(key))]));
     for Located { snapshot: other, .. } in snapshot.locate(wanted.collect())? {
-        let theirs = by_key(other.all_ends().unwrap_or_default().iter().copied());
+        let theirs = by_key(other.tcp_sockets().unwrap_or_default().iter().map(Socket::ends));
         // A namespace that has disappeared has nothing to retransmit.
         let _ = resend(other.ns()?, &mut said, |(key, sequence)| unheard(sequence, *theirs.get(&short(key))?));
         if said.is_empty() {
@@ -61,7 +61,7 @@ struct ShortKey(Vec<u8>);
 
 impl KnownConnection for ShortKey {
     fn found_in(namespace: &Snapshot, keys: &[Self]) -> Result<HashSet<Self>> {
-        let sockets: HashSet<_> = namespace.all_ends()?.iter().copied().map(key).collect();
+        let sockets: HashSet<_> = namespace.tcp_sockets()?.iter().map(Socket::ends).map(key).collect();
         Ok(keys.iter().filter(|short| sockets.contains(&short.0)).cloned().collect())
     }
 }

@@ -5,13 +5,11 @@ use std::collections::{HashMap, HashSet};
 use anyhow::Result;
 
 use super::target::{NetnsSelector, NetnsTarget, everywhere};
+use crate::id::{NetnsId, ProcessId};
 use crate::linux::container::{Details, pod};
 use crate::linux::netns::NetNs;
 use crate::linux::process::table::ProcessTable;
 use crate::linux::{container, process};
-
-/// See [`NetNs::id`].
-type NamespaceId = (u64, u64);
 
 /// The container or pod of each of these labels from [`everywhere`] that has one.
 pub(crate) fn owners<'a>(labels: impl IntoIterator<Item = &'a str>) -> HashMap<String, NetnsSelector> {
@@ -40,7 +38,7 @@ pub(crate) fn owners<'a>(labels: impl IntoIterator<Item = &'a str>) -> HashMap<S
 /// The containers in the namespaces of these targets, by namespace. Ignores pods.
 pub(in crate::inject) fn in_targets<'a>(
     targets: impl IntoIterator<Item = &'a NetnsTarget>,
-) -> Result<HashMap<NamespaceId, Vec<Details>>> {
+) -> Result<HashMap<NetnsId, Vec<Details>>> {
     let (mut wanted, mut has_container) = (HashSet::new(), false);
     for target in targets.into_iter().filter(|target| !matches!(target.origin, NetnsSelector::Pod(_))) {
         wanted.insert(target.ns.id()?);
@@ -58,12 +56,12 @@ pub(in crate::inject) fn in_targets<'a>(
 }
 
 /// Avoids querying the engines, which is slow, about namespaces such as those of a lab.
-fn may_have_container(namespaces: &HashSet<NamespaceId>) -> bool {
-    let is_inside = |pid: u32| namespace(pid).is_some_and(|id| namespaces.contains(&id));
-    let is_of_container = |pid: &u32| is_inside(*pid) && process::has_own_root(*pid);
+fn may_have_container(namespaces: &HashSet<NetnsId>) -> bool {
+    let is_inside = |pid: ProcessId| namespace(pid).is_some_and(|id| namespaces.contains(&id));
+    let is_of_container = |pid: &ProcessId| is_inside(*pid) && process::has_own_root(*pid);
     !namespaces.is_empty() && ProcessTable::default().pids().iter().any(is_of_container)
 }
 
-fn namespace(pid: u32) -> Option<NamespaceId> {
+fn namespace(pid: ProcessId) -> Option<NetnsId> {
     NetNs::id_at(&NetNs::path_of_pid(pid)).ok()
 }

@@ -9,6 +9,7 @@ use ipnet::IpNet;
 use super::kernel;
 use crate::error::Usage;
 use crate::fault::{ControlGroup, Feature, Host, IMPLIED, PeerSpec, Ports, ResolvedPeer, SocketOwner, is_single};
+use crate::id::{Inode, ProcessId};
 use crate::linux::netlink::route::is_link_local;
 use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::netns::NetNs;
@@ -38,9 +39,9 @@ pub(crate) enum Listener {
 #[derive(Debug, Default)]
 pub(crate) struct Processes {
     pub(crate) listener: Listener,
-    pub(crate) pids: Vec<u32>,
+    pub(crate) pids: Vec<ProcessId>,
     /// The inodes of their sockets.
-    pub(crate) sockets: HashSet<u32>,
+    pub(crate) sockets: HashSet<Inode>,
     /// Every address and port on which they listen.
     pub(crate) serve: Vec<ResolvedPeer>,
     /// Those of their TCP listeners that accept connections at any address.
@@ -112,8 +113,8 @@ pub(in crate::inject) fn current_sockets(
     snapshot: &Snapshot,
     peers: &[ResolvedPeer],
     here: &[IpNet],
-    known: &[u32],
-) -> Result<HashSet<u32>> {
+    known: &[ProcessId],
+) -> Result<HashSet<Inode>> {
     let local_peers: Vec<_> = peers.iter().filter(|peer| here.contains(&peer.net)).collect();
     let listening = listeners_of(snapshot, &local_peers)?;
     let sockets = snapshot.processes().sockets_of(known);
@@ -124,7 +125,7 @@ pub(in crate::inject) fn current_sockets(
 }
 
 /// The inodes of the sockets that listen on the peers' ports.
-pub(in crate::inject) fn listeners_of(snapshot: &Snapshot, peers: &[&ResolvedPeer]) -> Result<HashSet<u32>> {
+pub(in crate::inject) fn listeners_of(snapshot: &Snapshot, peers: &[&ResolvedPeer]) -> Result<HashSet<Inode>> {
     let mut inodes = HashSet::new();
     for protocol in Protocol::ALL {
         for listener in snapshot.listeners(protocol)? {
@@ -144,19 +145,19 @@ fn in_rules(snapshot: &Snapshot, Group { id, level, path, .. }: Group) -> Option
 /// The processes that hold some listening sockets.
 #[derive(Default)]
 struct Holders {
-    affected: Vec<u32>,
+    affected: Vec<ProcessId>,
     has_exempt: bool,
 }
 
 impl Holders {
-    fn of(snapshot: &Snapshot, inodes: &HashSet<u32>) -> Self {
+    fn of(snapshot: &Snapshot, inodes: &HashSet<Inode>) -> Self {
         let mut holders = Self::default();
         if inodes.is_empty() {
             return holders;
         }
         for pid in snapshot.processes().holders(inodes) {
             // systemd holds the sockets of socket-activated services.
-            let is_systemd = pid == 1 && Stat::of(pid).is_some_and(|stat| stat.name == "systemd");
+            let is_systemd = pid == ProcessId::INIT && Stat::of(pid).is_some_and(|stat| stat.name == "systemd");
             if is_systemd || is_test(snapshot.processes(), pid) {
                 holders.has_exempt = true;
             } else {
@@ -169,12 +170,12 @@ impl Holders {
 
 /// Whether the process has started this playdead, or a session as the workers of a parallel test run do. A test that
 /// listens on the port itself must be able to continue.
-fn is_test(processes: &ProcessTable, pid: u32) -> bool {
+fn is_test(processes: &ProcessTable, pid: ProcessId) -> bool {
     processes.own_ancestors().contains(&pid) || processes.children_of(pid).iter().copied().any(is_session)
 }
 
 /// The processes that listen on the peers' ports or belong to their units.
-pub(in crate::inject) fn of_peers(snapshot: &Snapshot, peers: &[ResolvedPeer]) -> Result<Vec<u32>> {
+pub(in crate::inject) fn of_peers(snapshot: &Snapshot, peers: &[ResolvedPeer]) -> Result<Vec<ProcessId>> {
     let is_peer = |at: SocketAddr| peers.iter().any(|peer| is_single(&peer.net) && peer.names(at.ip(), at.port()));
     Ok([listening_at(snapshot, &Protocol::ALL, is_peer)?, of_units(peers.iter())].concat())
 }
@@ -184,13 +185,13 @@ pub(in crate::inject) fn listening_at(
     snapshot: &Snapshot,
     protocols: &[Protocol],
     is_selected: impl Fn(SocketAddr) -> bool,
-) -> Result<Vec<u32>> {
+) -> Result<Vec<ProcessId>> {
     let selected = snapshot.endpoints(protocols, |_| true)?.into_iter().filter(|endpoint| is_selected(endpoint.at));
     let inodes = selected.map(|endpoint| endpoint.inode).collect();
     Ok(Holders::of(snapshot, &inodes).affected)
 }
 
-fn of_units<'a>(peers: impl Iterator<Item = &'a ResolvedPeer>) -> Vec<u32> {
+fn of_units<'a>(peers: impl Iterator<Item = &'a ResolvedPeer>) -> Vec<ProcessId> {
     let units: BTreeSet<_> = peers.filter_map(unit_of).collect();
     units.iter().flat_map(|unit| cgroup::processes_of(unit).unwrap_or_default()).collect()
 }
@@ -207,7 +208,7 @@ fn unit_of(peer: &ResolvedPeer) -> Option<String> {
 ///
 /// # Errors
 /// They do not listen there.
-pub(super) fn served_by(snapshot: &Snapshot, pids: &[u32], name: &str) -> Result<Vec<ResolvedPeer>> {
+pub(super) fn served_by(snapshot: &Snapshot, pids: &[ProcessId], name: &str) -> Result<Vec<ResolvedPeer>> {
     let sockets = snapshot.processes().sockets_of(pids);
     let peers = served_peers(snapshot, |inode| sockets.contains(&inode), name)?;
     if peers.is_empty() {
@@ -216,7 +217,7 @@ pub(super) fn served_by(snapshot: &Snapshot, pids: &[u32], name: &str) -> Result
     Ok(peers)
 }
 
-fn explain_no_listener(ns: &NetNs, pids: &[u32]) -> Result<String> {
+fn explain_no_listener(ns: &NetNs, pids: &[ProcessId]) -> Result<String> {
     for pid in pids {
         let Ok(its_namespace) = NetNs::id_at(&NetNs::path_of_pid(*pid)) else { continue };
         if its_namespace != ns.id()? {
@@ -233,7 +234,7 @@ pub(crate) fn connects_from_other_address(snapshot: &Snapshot, listens_at: &[Soc
     let here: Vec<_> = peers.iter().map(|peer| peer.net).collect();
     let found = find(snapshot, &peers, &here)?;
 
-    for socket in snapshot.held_tcp()?.iter().filter(|socket| found.sockets.contains(&socket.inode)) {
+    for socket in snapshot.writable_tcp()?.filter(|socket| found.sockets.contains(&socket.inode)) {
         let source = socket.local.ip();
         let is_accepted = found.serve.iter().any(|served| served.names(source, socket.local.port()));
         if source.is_loopback() && !is_accepted && !here.contains(&source.into()) {
@@ -252,7 +253,7 @@ pub(crate) fn ports_served_at(snapshot: &Snapshot, addresses: &[IpAddr]) -> Resu
 
 /// The addresses and ports of the sockets with a selected inode. An unconnected UDP socket on an ephemeral port counts
 /// as a client.
-fn served_peers(snapshot: &Snapshot, is_selected: impl Fn(u32) -> bool, label: &str) -> Result<Vec<ResolvedPeer>> {
+fn served_peers(snapshot: &Snapshot, is_selected: impl Fn(Inode) -> bool, label: &str) -> Result<Vec<ResolvedPeer>> {
     let ephemeral = ephemeral_ports(snapshot)?;
     let mut peers = Vec::new();
     for Served { at, protocol, .. } in snapshot.endpoints(&Protocol::ALL, |listener| is_selected(listener.inode))? {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::target::NetnsTarget;
+use crate::id::NetnsId;
 use crate::linux::netlink::nft::Nft;
 
 /// How long an unused socket stays open in [`Sockets::close_idle`]. It is longer than a typical RCU grace period.
@@ -15,7 +16,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_millis(50);
 /// One socket per namespace. Only the socket that created a held fault can replace it, so a session or a scenario uses
 /// one of these for all of its faults.
 #[derive(Default)]
-pub(crate) struct Sockets(HashMap<(u64, u64), Socket>);
+pub(crate) struct Sockets(HashMap<NetnsId, Socket>);
 
 struct Socket {
     nft: Arc<Nft>,

@@ -14,6 +14,7 @@ use super::processes;
 use crate::error::Usage;
 use crate::fault::partition::shares::is_routable;
 use crate::fault::{Host, PeerSpec, ResolvedPeer, checked};
+use crate::id::ProcessId;
 use crate::linux::container;
 use crate::linux::container::pod;
 use crate::linux::namespaces::{self, Found, Origin};
@@ -30,7 +31,7 @@ pub(crate) enum NetnsSelector {
     Here,
     /// A name of `ip netns`, or an absolute path.
     NetNs(String),
-    Pid(u32),
+    Pid(ProcessId),
     Container(String),
     Pod(String),
 }
@@ -46,7 +47,7 @@ impl NetnsSelector {
             Self::Container(name) => container::namespace(name),
             Self::Pod(name) => pod::namespace(name),
         }?;
-        log::debug!("{self} is network namespace {}", ns.id()?.1);
+        log::debug!("{self} is network namespace {}", ns.id()?.inode);
         Ok(NetnsTarget::new(self.clone(), ns))
     }
 

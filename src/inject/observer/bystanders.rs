@@ -6,29 +6,29 @@ use std::collections::{HashMap, HashSet};
 use anyhow::Result;
 
 use super::peers::Peers;
+use crate::id::{Inode, ProcessId};
 use crate::inject::netns::processes::listening_at;
-use crate::linux::netlink::sockets::{Protocol, TcpActivity};
+use crate::linux::netlink::sockets::{Protocol, Socket};
 use crate::linux::process::Stat;
 use crate::linux::snapshot::Snapshot;
 
 #[derive(Default)]
 pub(super) struct Bystanders {
-    /// By inode.
-    connections: HashMap<u32, Held>,
+    connections: HashMap<Inode, Held>,
 }
 
 struct Held {
     /// Its ID and name.
-    process: (u32, String),
+    process: (ProcessId, String),
     written: u64,
 }
 
 impl Bystanders {
     /// Leaves out the sockets of the client, which are the keys of `owners`, and those of the peers themselves.
-    pub(super) fn find(snapshot: &Snapshot, peers: &Peers, owners: &HashMap<u32, u32>) -> Result<Self> {
+    pub(super) fn find(snapshot: &Snapshot, peers: &Peers, owners: &HashMap<Inode, ProcessId>) -> Result<Self> {
         let mut found = Self::default();
-        let mut sockets = snapshot.activity()?.to_vec();
-        sockets.retain(|tcp| tcp.is_established && peers.contains(tcp.remote) && !owners.contains_key(&tcp.inode));
+        let mut sockets = snapshot.writable_tcp()?.copied().collect::<Vec<_>>();
+        sockets.retain(|tcp| tcp.is_established() && peers.contains(tcp.remote) && !owners.contains_key(&tcp.inode));
         if sockets.is_empty() {
             return Ok(found);
         }
@@ -47,7 +47,7 @@ impl Bystanders {
     }
 
     /// Returns the processes that have written to a connection or lost one since the previous call.
-    pub(super) fn update<'a>(&mut self, listed: impl Iterator<Item = &'a TcpActivity>) -> Vec<(u32, String)> {
+    pub(super) fn update<'a>(&mut self, listed: impl Iterator<Item = &'a Socket>) -> Vec<(ProcessId, String)> {
         let mut active = Vec::new();
         let mut previous = std::mem::take(&mut self.connections);
         for tcp in listed {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use crate::id::ProcessId;
 use crate::inject::scope::with_descendants;
 use crate::linux::process::Stat;
 
@@ -14,23 +15,23 @@ const SEARCH_PAUSE_FACTOR: u32 = 20;
 #[derive(Default)]
 pub(super) struct Departures {
     /// The client's processes in any cgroup, each with its start time.
-    known: BTreeMap<u32, u64>,
+    known: BTreeMap<ProcessId, u64>,
     /// Those that are outside the client's cgroups.
-    pub(super) departed: BTreeSet<u32>,
+    pub(super) departed: BTreeSet<ProcessId>,
     /// The name of the first one that left.
     pub(super) first: Option<String>,
     next_search: Option<Instant>,
 }
 
 impl Departures {
-    pub(super) fn add(&mut self, pid: u32) {
+    pub(super) fn add(&mut self, pid: ProcessId) {
         if let Some(stat) = Stat::of(pid) {
             self.known.entry(pid).or_insert(stat.started);
         }
     }
 
     /// `list_members` reads the processes in the client's cgroups.
-    pub(super) fn update(&mut self, list_members: impl Fn() -> BTreeSet<u32>) {
+    pub(super) fn update(&mut self, list_members: impl Fn() -> BTreeSet<ProcessId>) {
         let began = Instant::now();
         if self.next_search.is_none_or(|next| began >= next) {
             let mut roots = list_members();
@@ -62,12 +63,12 @@ impl Departures {
     }
 
     /// `None` if the process has exited, even if another one now has its ID.
-    fn running(&self, pid: u32) -> Option<Stat> {
+    fn running(&self, pid: ProcessId) -> Option<Stat> {
         Stat::of(pid).filter(|stat| !stat.has_exited() && self.known.get(&pid) == Some(&stat.started))
     }
 }
 
 /// An exiting process leaves the list of its cgroup before it becomes a zombie, but after it has lost its memory.
-fn has_address_space(pid: u32) -> bool {
+fn has_address_space(pid: ProcessId) -> bool {
     crate::linux::process::status_field(pid, "VmSize").is_some()
 }

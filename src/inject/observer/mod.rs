@@ -23,7 +23,8 @@ use self::peers::Peers;
 use self::processes::Processes;
 use super::netns::processes::listening_at;
 use crate::fault::{Contact, Fault, ProgramScope, Proto};
-use crate::linux::netlink::sockets::{Protocol, TcpActivity};
+use crate::id::ProcessId;
+use crate::linux::netlink::sockets::{Protocol, Socket};
 use crate::linux::netns::NetNs;
 use crate::linux::process::Stat;
 use crate::linux::snapshot::Snapshot;
@@ -50,7 +51,7 @@ pub(crate) struct Sample {
     pub(crate) has_whole_namespace: bool,
     /// The IDs and names of other programs that have used or lost a connection with the peers. They are known only
     /// after [`ClientObserver::follow`] has found nothing more.
-    pub(crate) bystanders: Vec<(u32, String)>,
+    pub(crate) bystanders: Vec<(ProcessId, String)>,
 }
 
 /// Traffic with one endpoint.
@@ -74,8 +75,8 @@ pub(crate) enum Flow {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PeerConnection {
     /// Its ID and name. `None` if the whole namespace is observed.
-    pub(crate) process: Option<(u32, String)>,
-    pub(crate) tcp: TcpActivity,
+    pub(crate) process: Option<(ProcessId, String)>,
+    pub(crate) tcp: Socket,
 }
 
 pub(crate) struct ClientObserver {
@@ -114,7 +115,7 @@ impl ClientObserver {
     }
 
     /// Adds a process of the client before it executes its program.
-    pub(crate) fn add(&mut self, pid: u32) -> Result<()> {
+    pub(crate) fn add(&mut self, pid: ProcessId) -> Result<()> {
         self.processes.add(pid)
     }
 
@@ -206,7 +207,10 @@ impl ClientObserver {
         self.add_entered_namespaces();
 
         // A socket is listed first, so that its owner cannot open it after the descriptors have been read.
-        let listed = self.namespaces.iter().map(|namespace| Ok(Snapshot::of(&namespace.ns).activity()?.to_vec()));
+        let listed = self
+            .namespaces
+            .iter()
+            .map(|namespace| Ok(Snapshot::of(&namespace.ns).writable_tcp()?.copied().collect::<Vec<_>>()));
         let (listed, owners) = (listed.collect::<Result<Vec<_>>>()?, self.processes.sockets());
         let (mut flows, mut connections, mut own_endpoints) = (BTreeSet::new(), Vec::new(), self.forwarded.clone());
         let mut listening_ports = BTreeSet::new();
@@ -214,7 +218,7 @@ impl ClientObserver {
         for (namespace, listed) in self.namespaces.iter_mut().zip(listed) {
             let served = namespace.served(&owners)?;
             listening_ports.extend(served.iter().map(SocketAddr::port));
-            let is_outgoing = |tcp: &TcpActivity| !served.contains(&tcp.local);
+            let is_outgoing = |tcp: &Socket| !served.contains(&tcp.local);
             flows.extend(namespace.update(listed.into_iter().filter(is_outgoing), &owners)?);
             connections.extend(namespace.connections.values().filter(|tcp| self.peers.contains(tcp.remote)));
             own_endpoints.extend(served);
@@ -232,9 +236,9 @@ impl ClientObserver {
         self.contacted.extend(others.map(|exchange| exchange.contact.endpoint));
 
         let mut names = BTreeMap::new();
-        let mut process = |pid: &u32| names.entry(*pid).or_insert_with(|| Some((*pid, Stat::of(*pid)?.name))).clone();
-        let with_process =
-            |tcp: TcpActivity| PeerConnection { process: owners.get(&tcp.inode).and_then(&mut process), tcp };
+        let mut process =
+            |pid: &ProcessId| names.entry(*pid).or_insert_with(|| Some((*pid, Stat::of(*pid)?.name))).clone();
+        let with_process = |tcp: Socket| PeerConnection { process: owners.get(&tcp.inode).and_then(&mut process), tcp };
         let connections = connections.into_iter().map(with_process).collect();
         Ok(Sample {
             exchanges,

@@ -8,7 +8,8 @@ use anyhow::Result;
 use super::Flow;
 use super::counters::Counters;
 use crate::fault::{Contact, Proto};
-use crate::linux::netlink::sockets::{Protocol, TcpActivity};
+use crate::id::{Inode, ProcessId};
+use crate::linux::netlink::sockets::{Protocol, Socket, TcpState};
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
 
@@ -19,8 +20,8 @@ pub(super) struct Namespace {
     /// Whether all of its sockets count as the client's.
     pub(super) is_whole: bool,
     pub(super) counters: Option<Counters>,
-    /// The client's connections in the previous sample, by inode.
-    pub(super) connections: HashMap<u32, TcpActivity>,
+    /// The client's connections in the previous sample.
+    pub(super) connections: HashMap<Inode, Socket>,
 }
 
 impl Namespace {
@@ -29,7 +30,7 @@ impl Namespace {
     }
 
     /// The endpoints at which the client listens.
-    pub(super) fn served(&self, owners: &HashMap<u32, u32>) -> Result<HashSet<SocketAddr>> {
+    pub(super) fn served(&self, owners: &HashMap<Inode, ProcessId>) -> Result<HashSet<SocketAddr>> {
         let served = Snapshot::of(&self.ns)
             .endpoints(&[Protocol::Tcp], |listener| self.is_whole || owners.contains_key(&listener.inode))?;
         Ok(served.iter().map(|endpoint| endpoint.at).collect())
@@ -38,12 +39,12 @@ impl Namespace {
     /// Replaces the connections of the previous sample, and returns the traffic since then.
     pub(super) fn update(
         &mut self,
-        listed: impl Iterator<Item = TcpActivity>,
-        owners: &HashMap<u32, u32>,
+        listed: impl Iterator<Item = Socket>,
+        owners: &HashMap<Inode, ProcessId>,
     ) -> Result<Vec<(Contact, Flow)>> {
         let own = listed.filter(|tcp| self.is_whole || owners.contains_key(&tcp.inode));
         let mut previous = std::mem::replace(&mut self.connections, own.map(|tcp| (tcp.inode, tcp)).collect());
-        let contact = |tcp: &TcpActivity| Contact { endpoint: tcp.remote, proto: Proto::Tcp };
+        let contact = |tcp: &Socket| Contact { endpoint: tcp.remote, proto: Proto::Tcp };
         let mut flows = Vec::new();
         let mut closed = BTreeSet::new();
         for (inode, now) in &self.connections {
@@ -59,7 +60,7 @@ impl Namespace {
         for (inode, before) in previous {
             // The kernel no longer lists a connection that was reset or has timed out, even if its socket is open.
             if owners.contains_key(&inode) {
-                self.connections.insert(inode, TcpActivity { is_connecting: false, is_established: false, ..before });
+                self.connections.insert(inode, Socket { state: TcpState::Closed, ..before });
             } else {
                 closed.insert(contact(&before));
             }

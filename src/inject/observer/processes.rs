@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use super::departures::Departures;
 use crate::error::Missing;
 use crate::fault::{ControlGroup, Feature, Note, ProgramScope};
+use crate::id::{Inode, ProcessId};
 use crate::inject::netns::kernel;
 use crate::inject::scope::{Program, with_descendants};
 use crate::linux::netns::NetNs;
@@ -32,7 +33,7 @@ enum Part {
     /// They already had a cgroup to themselves.
     InOwnCgroup { directory: Cgroup, cgroup: ControlGroup },
     /// Only the list of sockets shows their traffic.
-    WithoutCgroup { pids: Vec<u32>, reason: String },
+    WithoutCgroup { pids: Vec<ProcessId>, reason: String },
 }
 
 impl Processes {
@@ -66,7 +67,7 @@ impl Processes {
         if let Part::Moved(program) = &self.commands { Note::texts(&program.notes) } else { Vec::new() }
     }
 
-    pub(super) fn add(&mut self, pid: u32) -> Result<()> {
+    pub(super) fn add(&mut self, pid: ProcessId) -> Result<()> {
         match &mut self.commands {
             Part::Moved(program) => {
                 program.add(pid)?;
@@ -98,18 +99,18 @@ impl Processes {
         if self.are_commands_scoped { self.departures.first.clone() } else { None }
     }
 
-    pub(super) fn of_commands(&self) -> Vec<u32> {
+    pub(super) fn of_commands(&self) -> Vec<ProcessId> {
         let mut pids = self.commands.pids();
         pids.extend(&self.departures.departed);
         pids
     }
 
-    fn pids(&self) -> impl Iterator<Item = u32> {
+    fn pids(&self) -> impl Iterator<Item = ProcessId> {
         self.parts().flat_map(Part::pids).chain(self.departures.departed.iter().copied())
     }
 
     /// Adds the processes of one running program. Returns its name, unless it is already included.
-    pub(super) fn follow(&mut self, pids: &[u32]) -> Option<String> {
+    pub(super) fn follow(&mut self, pids: &[ProcessId]) -> Option<String> {
         let known: Vec<_> = self.pids().collect();
         let first = pids.iter().find(|pid| !known.contains(pid))?;
         let name = format!("{} (pid {first})", Stat::of(*first)?.name);
@@ -137,14 +138,14 @@ impl Processes {
     }
 
     /// The process that holds each socket, by inode.
-    pub(super) fn sockets(&self) -> HashMap<u32, u32> {
+    pub(super) fn sockets(&self) -> HashMap<Inode, ProcessId> {
         let of = |pid| process::sockets(pid).into_iter().map(move |inode| (inode, pid));
         self.pids().flat_map(of).collect()
     }
 }
 
 impl Part {
-    fn of_running(pids: Vec<u32>) -> Self {
+    fn of_running(pids: Vec<ProcessId>) -> Self {
         let with_cgroup = || match cgroup::of_processes(&pids, |_| true) {
             Some(Group { id, level, path, is_own: true, .. }) => {
                 let directory = cgroup::common_to(&pids).context("the program has exited")?;
@@ -156,10 +157,12 @@ impl Part {
         part.unwrap_or_else(|error| Self::WithoutCgroup { pids, reason: format!("{error:#}") })
     }
 
-    fn pids(&self) -> Vec<u32> {
+    fn pids(&self) -> Vec<ProcessId> {
         match self {
             Self::Moved(program) => program.processes().collect(),
-            Self::InOwnCgroup { directory, .. } => directory.members().into_iter().filter(|pid| *pid != 0).collect(),
+            Self::InOwnCgroup { directory, .. } => {
+                directory.members().into_iter().filter(|pid| *pid != ProcessId::NONE).collect()
+            }
             Self::WithoutCgroup { pids, .. } => with_descendants(pids),
         }
     }

@@ -3,11 +3,12 @@
 use super::*;
 use crate::fault::NoteKind::{Advice, Bystander, Gap, Tip};
 use crate::fault::{NoteKind, OpenConnections, SocketOwner, parse_peers, short_list};
+use crate::id::ProcessId;
 use crate::linux::snapshot::description::{Description, HIDDEN_PROCESS, TEST_PROCESS};
 
 const DEAD_PROCESS: Kind = Kind::DeadProcess(OpenConnections::Fin);
-const SERVER: u32 = 7;
-const OTHER: u32 = 8;
+const SERVER: ProcessId = ProcessId(7);
+const OTHER: ProcessId = ProcessId(8);
 
 /// A request and its fault, for peers that are literal addresses.
 pub(super) fn requested(kind: Kind, peers: &str) -> (FaultRequest, Fault) {

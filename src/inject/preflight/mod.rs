@@ -14,11 +14,12 @@ use super::fault_plan::{FaultPlan, FaultPlans, stamp};
 use crate::error::Usage;
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Fault, Gateway, Overrides, ProgramScope, ResolvedPeer, in_place, is_single};
+use crate::id::ProcessId;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
 use crate::inject::plan::routing;
 use crate::inject::scope::Program;
 use crate::linux::net::ssh_logins;
-use crate::linux::netlink::sockets::Connection;
+use crate::linux::netlink::sockets::Socket;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
 use crate::nft::compile;
@@ -119,7 +120,7 @@ fn check_explicit_target(target: &NetnsTarget) -> Result<()> {
 /// Whether this is the namespace of playdead or of PID 1.
 pub(crate) fn is_host_network(ns: &NetNs) -> Result<bool> {
     // The namespace of PID 1 may not be readable.
-    let host = [NetNs::current()?.id().ok(), NetNs::id_at(&NetNs::path_of_pid(1)).ok()];
+    let host = [NetNs::current()?.id().ok(), NetNs::id_at(&NetNs::path_of_pid(ProcessId::INIT)).ok()];
     Ok(host.contains(&Some(ns.id()?)))
 }
 
@@ -195,7 +196,7 @@ fn check_own_logins(snapshot: &Snapshot, fault: &Fault, program: &Program) -> Re
     }
 }
 
-fn check_logins(logins: &[Connection], fault: &Fault) -> Result<()> {
+fn check_logins(logins: &[Socket], fault: &Fault) -> Result<()> {
     // `hush` drops only packets that end a connection.
     if !fault.kind.properties().disrupts_traffic {
         return Ok(());
@@ -209,7 +210,7 @@ fn check_logins(logins: &[Connection], fault: &Fault) -> Result<()> {
 
 /// The dead gateway that carries the login, if any. The rules match its MAC address, so the login's next hop can be any
 /// of its addresses.
-fn cut_gateway(snapshot: &Snapshot, fault: &Fault, login: &Connection) -> Result<Option<IpAddr>> {
+fn cut_gateway(snapshot: &Snapshot, fault: &Fault, login: &Socket) -> Result<Option<IpAddr>> {
     if !fault.includes(login.local) || fault.excepts(login.remote) {
         return Ok(None);
     }
@@ -228,7 +229,7 @@ fn is_next_hop(gateway: &Gateway, next_hop: IpAddr, next_hop_mac: Option<&[u8]>)
     gateway.address == next_hop || (is_same_family && is_same_mac)
 }
 
-fn login_lockout(Connection { local, remote, .. }: &Connection, fault: &Fault, detail: &str) -> Error {
+fn login_lockout(Socket { local, remote, .. }: &Socket, fault: &Fault, detail: &str) -> Error {
     // `--except` does not accept the zone of a link-local address.
     let exception = SocketAddr::new(local.ip(), local.port());
     lockout(fault, &format!("the SSH connection from {remote} to {local}{detail}"), exception)

@@ -109,7 +109,7 @@ fn add_older_sockets(snapshot: &Snapshot, members: &mut [Member]) -> Result<()> 
     }
 
     // A connection that a member has opened leads to another member's listener, even before that accepts it.
-    for socket in snapshot.held_tcp()? {
+    for socket in snapshot.writable_tcp()? {
         let Some(&client) = owners.get(&socket.inode) else { continue };
         let Some(server) = listener_at(snapshot, members, socket.remote)? else { continue };
         block_if_separated(members, client, server, (socket.local, socket.remote));

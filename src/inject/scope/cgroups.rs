@@ -8,6 +8,7 @@ use super::identity::cgroup_name;
 use super::sweep::sweep;
 use crate::error::Missing;
 use crate::fault::{ControlGroup, ResolvedScope};
+use crate::id::ProcessId;
 use crate::linux::process::Stat;
 use crate::linux::process::caller::check_may_change;
 use crate::linux::process::cgroup::scope::LockedCgroup;
@@ -32,7 +33,7 @@ impl ScopeCgroups {
     }
 
     /// Plans a cgroup beneath that of the process.
-    pub(super) fn beneath(root: Cgroup, pid: u32, scope: &ResolvedScope) -> Result<Self> {
+    pub(super) fn beneath(root: Cgroup, pid: ProcessId, scope: &ResolvedScope) -> Result<Self> {
         let mut planned = Self { root, name: cgroup_name(scope), cgroups: BTreeMap::new() };
         planned.cgroups.insert(planned.cgroup_for(pid)?, None);
         Ok(planned)
@@ -47,13 +48,13 @@ impl ScopeCgroups {
     }
 
     /// Moves a process into one of the cgroups, unless it is in one or has exited.
-    pub(super) fn add(&mut self, pid: u32) -> Result<()> {
+    pub(super) fn add(&mut self, pid: ProcessId) -> Result<()> {
         let cgroup = check_may_change(pid).map_err(Into::into).and_then(|()| self.cgroup_for(pid));
         if Stat::of(pid).is_none() { Ok(()) } else { self.lock(&cgroup?)?.add(pid) }
     }
 
     /// The cgroup that contains the process, or else the one to create for it.
-    fn cgroup_for(&self, pid: u32) -> Result<Cgroup> {
+    fn cgroup_for(&self, pid: ProcessId) -> Result<Cgroup> {
         let name = self.name.as_deref().context("a unit's processes cannot be moved")?;
         let current = cgroup::path_of(pid).and_then(|path| self.root.descendant(&path));
         let current =
@@ -68,8 +69,8 @@ impl ScopeCgroups {
     }
 
     /// The visible processes right now.
-    pub(super) fn processes(&self) -> impl Iterator<Item = u32> {
-        self.cgroups.keys().flat_map(Cgroup::members).filter(|pid| *pid != 0)
+    pub(super) fn processes(&self) -> impl Iterator<Item = ProcessId> {
+        self.cgroups.keys().flat_map(Cgroup::members).filter(|pid| *pid != ProcessId::NONE)
     }
 
     /// In a dry run, a cgroup that does not exist has the ID 0.

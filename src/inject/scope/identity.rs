@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 
 use crate::fault::{ProgramScope, ResolvedScope};
+use crate::id::ProcessId;
 use crate::linux::process::Stat;
 use crate::linux::process::cgroup::scope::PREFIX;
 
@@ -17,8 +18,8 @@ pub(in crate::inject) fn cgroup_name(ResolvedScope { program, id }: &ResolvedSco
 }
 
 /// Distinguishes a running process or thread from all that have had its ID, in any PID namespace.
-pub(in crate::inject) fn unique_process_key(pid: u32) -> Option<u64> {
+pub(in crate::inject) fn unique_process_key(pid: ProcessId) -> Option<u64> {
     let started = Stat::of(pid).filter(|stat| !stat.has_exited())?.started;
     let namespace = fs::metadata("/proc/self/ns/pid").ok()?.ino();
-    Some((started << 24 | u64::from(pid)) ^ namespace << 32)
+    Some((started << 24 | u64::from(pid.0)) ^ namespace << 32)
 }

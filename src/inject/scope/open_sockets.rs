@@ -9,7 +9,7 @@ use anyhow::Result;
 use super::program::Program;
 use crate::fault::{Fault, ProgramScope, Proto};
 use crate::linux::netlink::nft::Nft;
-use crate::linux::netlink::sockets::{Connection, Protocol};
+use crate::linux::netlink::sockets::{Protocol, Socket};
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
 use crate::nft::encode::Builder;
@@ -64,8 +64,8 @@ fn list(snapshot: &Snapshot, program: &Program, fault: &Fault) -> Result<Vec<Ope
     let connected = |proto, local, remote| OpenSocket { proto, local, remote: Some(remote) };
     let udp = snapshot.connected_udp()?.iter().filter(|socket| inodes.contains(&socket.inode));
     open.extend(udp.map(|socket| connected(Proto::Udp, socket.local, socket.remote)));
-    let tcp = snapshot.connections()?.iter().filter(|connection| inodes.contains(&connection.inode));
-    let tcp: BTreeSet<_> = tcp.map(Connection::ends).collect();
+    let tcp = snapshot.connections()?.filter(|connection| inodes.contains(&connection.inode));
+    let tcp: BTreeSet<_> = tcp.map(Socket::ends).collect();
     open.extend(tcp.iter().map(|(local, remote)| connected(Proto::Tcp, *local, *remote)));
 
     // A peer that the program has started, such as a test's server, keeps serving other programs.

@@ -11,6 +11,7 @@ use super::identity::unique_process_key;
 use super::sweep::sweep;
 use crate::error::{Missing, Usage};
 use crate::fault::{Note, ProgramScope, ProgramSockets, ResolvedScope, in_place};
+use crate::id::{Inode, ProcessId};
 use crate::inject::netns::target::NetnsTarget;
 use crate::linux::netns::NetNs;
 use crate::linux::process::caller::{check_may_change, may_change};
@@ -62,7 +63,7 @@ impl Program {
         let mut program = Self::find(scope)?;
         if let &ProgramScope::Command(pid) | &ProgramScope::Pid(pid) = scope {
             check_may_change(pid)?;
-            if pid == 1 && Stat::of(pid).is_some_and(|stat| stat.name == "systemd") {
+            if pid == ProcessId::INIT && Stat::of(pid).is_some_and(|stat| stat.name == "systemd") {
                 bail!(Usage("--scope pid:1 is the whole host; omit --scope".into()));
             }
             program.notes.extend(limits_note(pid));
@@ -77,7 +78,7 @@ impl Program {
     }
 
     /// Gives a running server the cgroup of its `pid:` scope. Descendants that have left its cgroup stay where they are.
-    pub(super) fn of_server(pid: u32) -> Result<Self> {
+    pub(super) fn of_server(pid: ProcessId) -> Result<Self> {
         let mut program = Self::find(&ProgramScope::Pid(pid))?;
         program.cgroups.create()?;
         program.add_all(pid, || cgroup::with_descendants_inside(&ProcessTable::default(), &[pid]))?;
@@ -85,7 +86,7 @@ impl Program {
     }
 
     /// Gives running processes the cgroups of the first one's `pid:` scope, and leaves their open sockets unchanged.
-    pub(in crate::inject) fn gather(pids: &[u32]) -> Result<Self> {
+    pub(in crate::inject) fn gather(pids: &[ProcessId]) -> Result<Self> {
         let mut program = Self::find(&ProgramScope::Pid(*pids.first().context("the program has exited")?))?;
         pids.iter().try_for_each(|pid| program.add(*pid))?;
         Ok(program)
@@ -93,17 +94,17 @@ impl Program {
 
     /// Creates and removes an empty cgroup beneath this process's own.
     pub(crate) fn check_support() -> Result<()> {
-        Self::find(&ProgramScope::Command(std::process::id()))?.cgroups.create()
+        Self::find(&ProgramScope::Command(ProcessId::own()))?.cgroups.create()
     }
 
     /// Adds a process to the program. Its later descendants inherit its cgroup.
-    pub(crate) fn add(&mut self, pid: u32) -> Result<()> {
+    pub(crate) fn add(&mut self, pid: ProcessId) -> Result<()> {
         self.cgroups.add(pid)
     }
 
     /// Adds the processes of the program that `pid` has started. Repeats the `search`, because a process can fork until it
     /// has been moved.
-    fn add_all(&mut self, pid: u32, search: impl Fn() -> Vec<u32>) -> Result<()> {
+    fn add_all(&mut self, pid: ProcessId, search: impl Fn() -> Vec<ProcessId>) -> Result<()> {
         let mut seen = HashSet::new();
         for _ in 0..MAX_ROUNDS {
             let inside: HashSet<_> = self.cgroups.processes().collect();
@@ -145,12 +146,12 @@ impl Program {
     }
 
     /// Its processes right now.
-    pub(in crate::inject) fn processes(&self) -> impl Iterator<Item = u32> {
+    pub(in crate::inject) fn processes(&self) -> impl Iterator<Item = ProcessId> {
         self.cgroups.processes()
     }
 
     /// The inodes of the sockets that it has right now.
-    pub(in crate::inject) fn socket_inodes(&self) -> HashSet<u32> {
+    pub(in crate::inject) fn socket_inodes(&self) -> HashSet<Inode> {
         self.cgroups.processes().flat_map(process::sockets).collect()
     }
 
@@ -183,7 +184,7 @@ impl Program {
 }
 
 /// A cgroup beneath one with processes cannot have controllers, and so has no files that show the limits.
-fn limits_note(pid: u32) -> Option<Note> {
+fn limits_note(pid: ProcessId) -> Option<Note> {
     let current = Cgroup::root()?.descendant(&cgroup::path_of(pid)?)?;
     let is_set = |file| fs::read_to_string(current.directory().join(file)).is_ok_and(|limit| !limit.starts_with("max"));
     ["memory.max", "cpu.max"].into_iter().any(is_set).then(|| Note::advice(HIDDEN_LIMITS))

@@ -8,6 +8,7 @@ use anyhow::Result;
 
 use super::program::Program;
 use crate::fault::{Note, ProgramScope, ProgramSockets};
+use crate::id::ProcessId;
 use crate::linux::process::Stat;
 use crate::linux::process::caller::check_may_change;
 
@@ -22,7 +23,7 @@ impl MovedServers {
     ///
     /// # Errors
     /// Fails if a process may not be moved, or if cgroup v2 is not writable.
-    pub(in crate::inject) fn move_to_own_cgroups(pids: &[u32], dry_run: bool) -> Result<Self> {
+    pub(in crate::inject) fn move_to_own_cgroups(pids: &[ProcessId], dry_run: bool) -> Result<Self> {
         let mut programs = Vec::new();
         for &pid in pids {
             let is_top_of_tree = Stat::of(pid).is_some_and(|stat| !pids.contains(&stat.parent));

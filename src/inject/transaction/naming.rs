@@ -55,7 +55,7 @@ pub(in crate::inject) fn take_next(plans: &mut FaultPlans, error: &Error) -> Res
     let Some(next) = taken.next_twin() else { return Ok(false) };
     let mut has_changed = false;
     for (plan, _) in plans.iter_mut().filter(|(plan, _)| plan.fault.name == taken && plan.naming != Naming::Agreed) {
-        let (_, inode) = plan.place.ns.id()?;
+        let inode = plan.place.ns.id()?.inode;
         plan.companions.iter_mut().for_each(|(companion, _)| recompile_as(companion, next.companion(inode)));
         recompile_as(plan, next.clone());
         has_changed = true;

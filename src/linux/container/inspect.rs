@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::engine_proxy;
 use super::{DOCKER_DNS, ENGINES, ONLY_USER, engine, is_here, is_not_found, reason, rootless};
+use crate::id::ProcessId;
 use crate::linux::process::privilege::{is_started_for_other_user, sudo_user};
 use crate::linux::process::tool::{ToolError, is_timeout};
 
@@ -84,7 +85,7 @@ pub(crate) struct Details {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct ContainerState {
-    pub(super) pid: u32,
+    pub(super) pid: ProcessId,
     pub(super) paused: bool,
     pub(super) started_at: String,
     exit_code: i64,
@@ -162,7 +163,7 @@ impl Details {
     }
 
     pub(crate) fn is_running(&self) -> bool {
-        self.state.pid != 0
+        self.state.pid != ProcessId::NONE
     }
 
     /// How long `stop` waits before it kills, if the container sets a limit.
@@ -186,7 +187,7 @@ impl Details {
     }
 
     /// Its first process, if it runs on this host.
-    pub(crate) fn pid(&self) -> Option<u32> {
+    pub(crate) fn pid(&self) -> Option<ProcessId> {
         Some(self.state.pid).filter(|pid| is_here(&self.id, *pid))
     }
 

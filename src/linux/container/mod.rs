@@ -28,6 +28,7 @@ use self::inspect::Engine;
 pub(crate) use self::inspect::{Details, running};
 pub(crate) use self::ports::PublishedPort;
 use super::netns::NetNs;
+use crate::id::ProcessId;
 
 use super::process::privilege::{Privilege, sudo_user};
 use super::process::tool::ToolError;
@@ -98,7 +99,7 @@ struct Container {
     id: String,
     name: String,
     /// The PID of its main process, in the engine's PID namespace.
-    pid: u32,
+    pid: ProcessId,
 }
 
 impl Container {
@@ -118,7 +119,7 @@ impl Container {
 
 /// A PID is meaningful only where the engine runs. A container's process has the container's ID in the paths of its
 /// mounts or of its cgroup.
-fn is_here(id: &str, pid: u32) -> bool {
+fn is_here(id: &str, pid: ProcessId) -> bool {
     let texts = ["mountinfo", "cgroup"].map(|file| fs::read_to_string(format!("/proc/{pid}/{file}")));
     texts.iter().flatten().any(|text| text.contains(id))
 }
@@ -157,7 +158,7 @@ impl Found {
                 Some((_, id, _)) if self.running.iter().chain(&self.stopped).any(|known| known.id == id) => {}
                 Some((pid, id, container_name)) => {
                     let owner = Engine { program, user: user.cloned(), path: None };
-                    let list = if pid == 0 { &mut self.stopped } else { &mut self.running };
+                    let list = if pid == ProcessId::NONE { &mut self.stopped } else { &mut self.running };
                     list.push(Container { engine, owner, id: id.to_owned(), name: container_name.to_owned(), pid });
                 }
                 _ => {
@@ -197,7 +198,7 @@ impl Found {
             self.running = std::mem::take(&mut self.stopped);
         }
         let container = self.only_one(name)?;
-        if container.pid != 0 {
+        if container.pid != ProcessId::NONE {
             container.check_is_here(name)?;
         }
         Ok((container.owner, container.id))
@@ -267,7 +268,7 @@ fn inspect(program: &str, user: Option<&User>) -> Command {
 }
 
 /// Parses the output of [`inspect`]. Docker prints a slash before the name.
-fn parse_inspect(output: &str) -> Option<(u32, &str, &str)> {
+fn parse_inspect(output: &str) -> Option<(ProcessId, &str, &str)> {
     let mut fields = output.split_whitespace();
     Some((fields.next()?.parse().ok()?, fields.next()?, fields.next().unwrap_or_default().trim_start_matches('/')))
 }

@@ -11,6 +11,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use serde::Deserialize;
 
 use crate::error::{Missing, NotRunning, Usage};
+use crate::id::{NetnsId, ProcessId};
 use crate::linux::netns::NetNs;
 
 /// The host's root directory, even if playdead runs in a pod with `hostPID`.
@@ -74,13 +75,13 @@ pub fn is_running(uid: &str) -> bool {
 }
 
 /// `NAMESPACE/NAME` of the running pods that this process may inspect, by the [`NetNs::id`] of their namespaces.
-pub fn by_namespace() -> BTreeMap<(u64, u64), String> {
+pub fn by_namespace() -> BTreeMap<NetnsId, String> {
     let pods = running().unwrap_or_default().into_iter();
     pods.filter_map(|(pod, (_, pid))| Some((NetNs::id_at(&NetNs::path_of_pid(pid)).ok()?, pod))).collect()
 }
 
 /// Returns `NAMESPACE/NAME` and a process of the pod.
-fn find(name: &str) -> Result<(String, u32)> {
+fn find(name: &str) -> Result<(String, ProcessId)> {
     let is_word = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c));
     if name.split('/').count() > 2 || !name.split('/').all(is_word) {
         bail!(Usage(format!("invalid pod name {name:?}; expected NAMESPACE/NAME")));
@@ -107,7 +108,7 @@ fn find(name: &str) -> Result<(String, u32)> {
 
 /// Returns the pods by `NAMESPACE/NAME`, each with the process of one of its containers. Prefers any container to the
 /// sandbox, which lacks the files that the pod's programs use to resolve names.
-fn running() -> Result<BTreeMap<String, (bool, u32)>> {
+fn running() -> Result<BTreeMap<String, (bool, ProcessId)>> {
     let mut pods = BTreeMap::new();
     // A container that exits meanwhile is left out.
     for (pod, process) in pid_files()?.iter().filter_map(|file| read(file)) {
@@ -134,10 +135,10 @@ fn pid_files() -> Result<Vec<PathBuf>> {
 }
 
 /// Returns a container's pod, whether the container is not the sandbox, and its main process.
-fn read(pid_file: &Path) -> Option<(String, (bool, u32))> {
+fn read(pid_file: &Path) -> Option<(String, (bool, ProcessId))> {
     let config = fs::read(pid_file.with_file_name("config.json")).ok()?;
     let Spec { root, annotations } = serde_json::from_slice(&config).ok()?;
-    let pid: u32 = fs::read_to_string(pid_file).ok()?.trim().parse().ok()?;
+    let pid: ProcessId = fs::read_to_string(pid_file).ok()?.trim().parse().ok()?;
     let root = match root.path.strip_prefix("/") {
         Ok(path) => Path::new(MACHINE).join(path),
         Err(_) => pid_file.with_file_name(root.path),

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use nix::unistd::User;
 
 use super::is_denied;
+use crate::id::ProcessId;
 use crate::linux::process::table::ProcessTable;
 use crate::linux::process::{self, users};
 
@@ -27,7 +28,7 @@ pub(super) fn has_no_engine(program: &str, user: &User, reason: &str) -> bool {
 
 /// A rootless container has a monitor process of its owner in another user namespace.
 fn uses_user_namespace(user: &User) -> bool {
-    let own_map = process::read(std::process::id(), "uid_map");
+    let own_map = process::read(ProcessId::own(), "uid_map");
     ProcessTable::default()
         .pids()
         .iter()

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 
 use anyhow::Result;
 
-use crate::linux::netlink::sockets::Connection;
+use crate::id::{Inode, ProcessId};
+use crate::linux::netlink::sockets::Socket;
 use crate::linux::netns::NetNs;
 use crate::linux::process;
 use crate::linux::process::Stat;
@@ -20,18 +21,18 @@ const SERVERS: [&str; 3] = ["sshd", "sshd-session", "dropbear"];
 /// reattached multiplexer it names a closed connection, and then every connection of an SSH server in the namespace counts.
 ///
 /// Fails if the namespace cannot be entered or the kernel does not list its sockets.
-pub fn connections(snapshot: &Snapshot) -> Result<Vec<Connection>> {
-    let ancestors: Vec<_> = process::ancestors_with_stat(std::process::id()).collect();
+pub fn connections(snapshot: &Snapshot) -> Result<Vec<Socket>> {
+    let ancestors: Vec<_> = process::ancestors_with_stat(ProcessId::own()).collect();
     let announced: HashSet<_> = ancestors.iter().filter_map(|(pid, _)| ssh_connection(*pid)).collect();
     let mut inodes = server_sockets(ancestors.into_iter());
     if inodes.is_empty() && announced.is_empty() {
         return Ok(Vec::new());
     }
-    let mut connections = snapshot.connections()?.to_vec();
-    let is_announced = |one: &Connection| announced.contains(&one.ends());
+    let mut connections = snapshot.connections()?.copied().collect::<Vec<_>>();
+    let is_announced = |one: &Socket| announced.contains(&one.ends());
     if inodes.is_empty()
         && !connections.iter().any(is_announced)
-        && !Snapshot::of(&NetNs::current()?).connections()?.iter().any(is_announced)
+        && !Snapshot::of(&NetNs::current()?).connections()?.any(is_announced)
     {
         inodes = server_sockets(snapshot.processes().pids().iter().map(|pid| (*pid, Stat::of(*pid))));
     }
@@ -40,14 +41,14 @@ pub fn connections(snapshot: &Snapshot) -> Result<Vec<Connection>> {
 }
 
 /// The inodes of the sockets of those processes that are SSH servers.
-fn server_sockets(processes: impl Iterator<Item = (u32, Option<Stat>)>) -> HashSet<u32> {
+fn server_sockets(processes: impl Iterator<Item = (ProcessId, Option<Stat>)>) -> HashSet<Inode> {
     let is_server = |stat: &Stat| SERVERS.contains(&stat.name.as_str());
     let servers = processes.filter(|(_, stat)| stat.as_ref().is_some_and(is_server));
     servers.flat_map(|(pid, _)| process::sockets(pid)).collect()
 }
 
 /// Returns the local and remote address from the process's `SSH_CONNECTION`.
-fn ssh_connection(pid: u32) -> Option<(SocketAddr, SocketAddr)> {
+fn ssh_connection(pid: ProcessId) -> Option<(SocketAddr, SocketAddr)> {
     let environment = process::read(pid, "environ")?;
     let variable = environment.split(|byte| *byte == 0).find_map(|line| line.strip_prefix(b"SSH_CONNECTION="))?;
     parse_ends(std::str::from_utf8(variable).ok()?)

@@ -9,7 +9,7 @@ use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::LinkAddr;
 
 use crate::linux::netlink::route::Interface;
-use crate::linux::netlink::sockets::Connection;
+use crate::linux::netlink::sockets::Socket;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
 
@@ -54,9 +54,9 @@ impl<'a> Links<'a> {
     pub(crate) fn passing(
         &self,
         other: &Snapshot,
-        is_meant: impl Fn(&Connection) -> bool,
+        is_meant: impl Fn(&Socket) -> bool,
         hops: &mut Hops,
-    ) -> Result<Vec<Connection>> {
+    ) -> Result<Vec<Socket>> {
         let devices = self.devices_to(other)?;
         if devices.is_empty() {
             return Ok(Vec::new());
@@ -64,7 +64,7 @@ impl<'a> Links<'a> {
 
         let far_addresses = link_addresses(other.ns()?)?;
         let mut passing = Vec::new();
-        for connection in other.connections()?.iter().filter(|connection| is_meant(connection)) {
+        for connection in other.connections()?.filter(|connection| is_meant(connection)) {
             let remote = connection.remote.ip();
             let next_hop = other.gateway_to(remote)?.unwrap_or(remote);
             let Some(next) = other.neighbours()?.iter().find(|neighbour| neighbour.ip == next_hop) else { continue };

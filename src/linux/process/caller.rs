@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use nix::unistd::Uid;
 
 use crate::error::Missing;
+use crate::id::ProcessId;
 
 enum Caller {
     User(Uid),
@@ -27,7 +28,7 @@ pub(super) fn may_act_for(owner: Uid) -> bool {
 }
 
 /// Whether this process may change the other one. A setuid program does not belong to the user who started it.
-pub(crate) fn may_change(pid: u32) -> bool {
+pub(crate) fn may_change(pid: ProcessId) -> bool {
     if CALLER.get().is_none() {
         return true;
     }
@@ -36,7 +37,7 @@ pub(crate) fn may_change(pid: u32) -> bool {
 }
 
 /// Like [`may_change`], with the reason.
-pub(crate) fn check_may_change(pid: u32) -> Result<(), Missing> {
+pub(crate) fn check_may_change(pid: ProcessId) -> Result<(), Missing> {
     match CALLER.get() {
         _ if may_change(pid) => Ok(()),
         Some(Caller::Unknown(advice)) => {

@@ -16,6 +16,7 @@ use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::{Pid, close, getpid, getppid};
 
 use super::privilege::{before_exec, reset_to_default};
+use crate::id::ProcessId;
 use crate::linux::thread::{start, start_in};
 
 const PAUSE: Duration = Duration::from_millis(5);
@@ -75,7 +76,7 @@ pub(super) fn wait_without_reaping(pid: Pid) {
 /// The outer error is that of `prepare`, and the inner one that of starting the program.
 pub fn spawn_prepared(
     command: &mut Command,
-    prepare: impl FnOnce(u32) -> Result<()> + Send,
+    prepare: impl FnOnce(ProcessId) -> Result<()> + Send,
 ) -> Result<io::Result<Child>> {
     let (mut parent_end, child_end) = UnixStream::pair()?;
     let (parent_descriptor, signal_end) = (parent_end.as_raw_fd(), child_end.try_clone()?);
@@ -87,7 +88,7 @@ pub fn spawn_prepared(
         let preparing = start_in(scope, move || {
             let mut pid = [0; 4];
             if parent_end.read_exact(&mut pid).is_ok() {
-                prepare(u32::from_ne_bytes(pid))?;
+                prepare(ProcessId(u32::from_ne_bytes(pid)))?;
                 parent_end.write_all(&[0])?;
             }
             Ok(())

@@ -32,6 +32,7 @@ use socket2::Socket;
 use self::child::poll_until;
 use self::table::ProcessTable;
 use super::netns::NetNs;
+use crate::id::{Inode, ProcessId};
 
 /// In bytes. Large enough for a typical environment.
 const READ_BUFFER_BYTES: usize = 0x8000;
@@ -43,14 +44,14 @@ const NETFILTER: &str = "12";
 const UNIX_LISTENER: &str = "00010000";
 
 /// Whether the process has another root directory than this one, as a container does. False if that cannot be read.
-pub fn has_own_root(pid: u32) -> bool {
+pub fn has_own_root(pid: ProcessId) -> bool {
     let id = |path: &str| std::fs::metadata(path).ok().map(|root| (root.dev(), root.ino()));
     id(&format!("/proc/{pid}/root/")).is_some_and(|root| Some(root) != id("/"))
 }
 
 /// Reads a file in `/proc/PID`. These files report no size, and growing the buffer in small steps would take about ten
 /// system calls for each.
-pub fn read(pid: u32, file: &str) -> Option<Vec<u8>> {
+pub fn read(pid: ProcessId, file: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(READ_BUFFER_BYTES);
     // `take` avoids the `statx` and `lseek` calls of `File::read_to_end`.
     File::open(format!("/proc/{pid}/{file}")).ok()?.take(u64::MAX).read_to_end(&mut bytes).ok()?;
@@ -58,18 +59,18 @@ pub fn read(pid: u32, file: &str) -> Option<Vec<u8>> {
 }
 
 /// The value of a field of `/proc/PID/status`.
-pub fn status_field(pid: u32, name: &str) -> Option<String> {
+pub fn status_field(pid: ProcessId, name: &str) -> Option<String> {
     let status = String::from_utf8_lossy(&read(pid, "status")?).into_owned();
     status.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim().to_owned()))
 }
 
 /// The file that a process runs.
-pub fn program(pid: u32) -> Option<PathBuf> {
+pub fn program(pid: ProcessId) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{pid}/exe")).ok()
 }
 
 /// Whether the process is `playdead session`, or the sudo that has started it.
-pub(crate) fn is_session(pid: u32) -> bool {
+pub(crate) fn is_session(pid: ProcessId) -> bool {
     let has_name = Stat::of(pid).is_some_and(|stat| ["playdead", "sudo"].contains(&stat.name.as_str()));
     let is_playdead = has_name || program(pid).is_some_and(|file| std::env::current_exe().is_ok_and(|own| own == file));
     if !is_playdead {
@@ -80,7 +81,7 @@ pub(crate) fn is_session(pid: u32) -> bool {
 }
 
 /// Whether the process was started with this `NAME=VALUE` in its environment, and has not overwritten it.
-pub fn has_variable(pid: u32, variable: &str) -> bool {
+pub fn has_variable(pid: ProcessId, variable: &str) -> bool {
     let mut environment = read(pid, "environ");
     if environment.as_ref().is_some_and(Vec::is_empty) {
         // During `execve`, both the environment and the command line are empty. Kernel threads have no program.
@@ -99,11 +100,11 @@ pub struct Stat {
     /// A letter, `T` for a process that is stopped.
     pub state: char,
     /// The id of its parent.
-    pub parent: u32,
+    pub parent: ProcessId,
     /// The ID of its process group.
-    pub group: u32,
+    pub group: ProcessId,
     /// The ID of its session.
-    pub session: u32,
+    pub session: ProcessId,
     /// The number of its threads.
     pub threads: u32,
     /// Its start time in clock ticks since boot, which distinguishes it from a later process with the same ID.
@@ -112,7 +113,7 @@ pub struct Stat {
 
 impl Stat {
     /// Reads the status of a process.
-    pub fn of(pid: u32) -> Option<Self> {
+    pub fn of(pid: ProcessId) -> Option<Self> {
         Self::parse(&String::from_utf8_lossy(&read(pid, "stat")?))
     }
 
@@ -129,10 +130,10 @@ impl Stat {
         Some(Self {
             name: name.to_owned(),
             state: fields[0].chars().next()?,
-            parent: number(4)?,
+            parent: ProcessId(number(4)?),
             // Both are -1 while the process is being reaped.
-            group: number(5).unwrap_or(0),
-            session: number(6).unwrap_or(0),
+            group: ProcessId(number(5).unwrap_or(0)),
+            session: ProcessId(number(6).unwrap_or(0)),
             threads: number(20)?,
             started: fields.get(22 - 3)?.parse().ok()?,
         })
@@ -156,21 +157,21 @@ pub fn peek_exit(child: &Child) -> io::Result<Option<ExitStatus>> {
 }
 
 /// A process, its parent, and so on.
-pub fn ancestors(pid: u32) -> impl Iterator<Item = u32> {
+pub fn ancestors(pid: ProcessId) -> impl Iterator<Item = ProcessId> {
     ancestors_with_stat(pid).map(|(pid, _)| pid)
 }
 
 /// The [`ancestors`], each with its status if that is readable.
-pub fn ancestors_with_stat(pid: u32) -> impl Iterator<Item = (u32, Option<Stat>)> {
+pub fn ancestors_with_stat(pid: ProcessId) -> impl Iterator<Item = (ProcessId, Option<Stat>)> {
     let with_stat = |pid| (pid, Stat::of(pid));
     successors(Some(with_stat(pid)), move |(_, stat)| {
-        Some(stat.as_ref()?.parent).filter(|parent| *parent != 0).map(with_stat)
+        Some(stat.as_ref()?.parent).filter(|parent| *parent != ProcessId::NONE).map(with_stat)
     })
 }
 
 /// Whether all of `members` belong to the program that consists of `pids`. Its descendants do, and so does an ancestor
 /// that only wraps it, such as a start script. Any other parent, like dockerd, may start more programs later.
-pub fn are_one_program(pids: &[u32], members: &[u32], has_sockets: impl Fn(u32) -> bool) -> bool {
+pub fn are_one_program(pids: &[ProcessId], members: &[ProcessId], has_sockets: impl Fn(ProcessId) -> bool) -> bool {
     let is_descendant = |pid| ancestors(pid).any(|ancestor| pids.contains(&ancestor));
     let is_ancestor = |pid| pids.iter().flat_map(|pid| ancestors(*pid)).any(|ancestor| ancestor == pid);
     let takes_requests = |pid| has_sockets(pid) || has_unix_listener(pid);
@@ -180,30 +181,30 @@ pub fn are_one_program(pids: &[u32], members: &[u32], has_sockets: impl Fn(u32) 
 }
 
 /// Whether the process listens on a Unix socket.
-pub fn has_unix_listener(pid: u32) -> bool {
+pub fn has_unix_listener(pid: ProcessId) -> bool {
     let own = sockets(pid);
     let table = if own.is_empty() { Vec::new() } else { read(pid, "net/unix").unwrap_or_default() };
     String::from_utf8_lossy(&table).lines().any(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, _, _, UNIX_LISTENER, _, _, inode, ..] => inode.parse().is_ok_and(|inode| own.contains(&inode)),
+        [_, _, _, UNIX_LISTENER, _, _, inode, ..] => inode.parse().is_ok_and(|inode| own.contains(&Inode(inode))),
         _ => false,
     })
 }
 
 /// Whether the process sleeps until a child exits or a signal arrives.
-fn waits_for_child(pid: u32) -> bool {
+fn waits_for_child(pid: ProcessId) -> bool {
     let function = String::from_utf8_lossy(&read(pid, "wchan").unwrap_or_default()).into_owned();
     ["do_wait", "kernel_wait", "sigsuspend", "sigtimedwait"].iter().any(|name| function.contains(name))
 }
 
 /// The inodes of the sockets that a process has open.
-pub fn sockets(pid: u32) -> Vec<u32> {
+pub fn sockets(pid: ProcessId) -> Vec<Inode> {
     descriptors(pid).map(|(inode, _)| inode).collect()
 }
 
 /// The sockets that a process has open: inode and descriptor.
-fn descriptors(pid: u32) -> impl Iterator<Item = (u32, i32)> {
+fn descriptors(pid: ProcessId) -> impl Iterator<Item = (Inode, i32)> {
     let entries = Path::new(&format!("/proc/{pid}/fd")).read_dir().into_iter().flatten().flatten();
-    let inode = |link: PathBuf| link.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok();
+    let inode = |link: PathBuf| link.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok().map(Inode);
     entries.filter_map(move |entry| {
         Some((inode(fs::read_link(entry.path()).ok()?)?, entry.file_name().to_str()?.parse().ok()?))
     })
@@ -211,13 +212,16 @@ fn descriptors(pid: u32) -> impl Iterator<Item = (u32, i32)> {
 
 /// Duplicates the descriptors of these sockets from the processes that playdead may trace. Needs Linux 5.6.
 /// Each is duplicated only when it is needed, because there may be more than the limit of open files.
-pub fn copies(inodes: &BTreeSet<u32>) -> impl Iterator<Item = (u32, Socket)> {
+pub fn copies(inodes: &BTreeSet<Inode>) -> impl Iterator<Item = (Inode, Socket)> {
     let pids = if inodes.is_empty() { Vec::new() } else { ProcessTable::default().pids().to_vec() };
     copies_from(pids, inodes)
 }
 
 /// Like [`copies`], from these processes only.
-pub(crate) fn copies_from(pids: Vec<u32>, inodes: &BTreeSet<u32>) -> impl Iterator<Item = (u32, Socket)> + use<> {
+pub(crate) fn copies_from(
+    pids: Vec<ProcessId>,
+    inodes: &BTreeSet<Inode>,
+) -> impl Iterator<Item = (Inode, Socket)> + use<> {
     let mut missing = inodes.clone();
     let all =
         pids.into_iter().flat_map(|pid| descriptors(pid).map(move |(inode, descriptor)| (pid, inode, descriptor)));
@@ -232,14 +236,14 @@ pub(crate) fn copies_from(pids: Vec<u32>, inodes: &BTreeSet<u32>) -> impl Iterat
 }
 
 #[expect(unsafe_code, reason = "the calls have no safe wrapper")]
-fn copy(pid: u32, descriptor: i32) -> io::Result<Socket> {
+fn copy(pid: ProcessId, descriptor: i32) -> io::Result<Socket> {
     let own = |descriptor: libc::c_long| {
         let descriptor = i32::try_from(Errno::result(descriptor)?).map_err(io::Error::other)?;
         // SAFETY: the kernel has just created the descriptor, and nothing else owns it.
         io::Result::Ok(unsafe { OwnedFd::from_raw_fd(descriptor) })
     };
     // SAFETY: the call takes only integers, and returns a new descriptor.
-    let process = own(unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) })?;
+    let process = own(unsafe { libc::syscall(libc::SYS_pidfd_open, pid.0, 0) })?;
     // SAFETY: as above.
     own(unsafe { libc::syscall(libc::SYS_pidfd_getfd, process.as_raw_fd(), descriptor, 0) }).map(Socket::from)
 }
@@ -250,9 +254,9 @@ fn copy(pid: u32, descriptor: i32) -> io::Result<Socket> {
 /// A port ID often equals the PID, but not always. So this looks up the socket's inode in the kernel's list, and finds
 /// the process that has the inode open. If several share it after a fork, the lowest PID is returned. Returns `None` if
 /// there is no such socket, or if no process that playdead may inspect has it.
-pub fn table_owner(ns: &NetNs, portid: u32) -> Result<Option<u32>> {
+pub fn table_owner(ns: &NetNs, portid: u32) -> Result<Option<ProcessId>> {
     let Some(inode) = netfilter_socket(ns, portid)? else { return Ok(None) };
-    Ok(ProcessTable::default().holders(&[inode].into()).next())
+    Ok(ProcessTable::default().holders(&[Inode(inode)].into()).next())
 }
 
 /// The inode of the netfilter netlink socket with this port ID, if one is open.
@@ -286,6 +290,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use super::{NetNs, Stat, netfilter_inode, netfilter_socket};
+    use crate::id::ProcessId;
     use crate::linux::netlink::nft::Nft;
 
     #[test]
@@ -326,8 +331,15 @@ sk               Eth Pid        Groups   Rmem     Wmem     Dump  Locks    Drops 
     fn a_process_may_be_called_anything() {
         let rest = "77 76 0 -1 4194560 0 0 0 0 0 0 0 0 20 0 3 0 71542";
         for name in ["sshd-session", "a) S 1 (b"] {
-            let stat =
-                Stat { name: name.into(), state: 'T', parent: 12, group: 77, session: 76, threads: 3, started: 71542 };
+            let stat = Stat {
+                name: name.into(),
+                state: 'T',
+                parent: ProcessId(12),
+                group: ProcessId(77),
+                session: ProcessId(76),
+                threads: 3,
+                started: 71542,
+            };
             assert_eq!(Stat::parse(&format!("77 ({name}) T 12 {rest}")), Some(stat));
         }
         assert_eq!(Stat::parse("77"), None);

@@ -8,18 +8,19 @@ use nix::unistd::{Gid, Uid, geteuid};
 
 use super::privilege::with_file_ids;
 use super::{read, status_field};
+use crate::id::ProcessId;
 use crate::linux::file::{find_inside, path_of, read_regular};
 
 /// Maximum number of files read from one directory.
 const MAX_FILES: usize = 100;
 
 /// Equal for the processes of one container, including those of `docker exec`.
-pub(crate) fn mount_namespace(pid: u32) -> Option<u64> {
+pub(crate) fn mount_namespace(pid: ProcessId) -> Option<u64> {
     fs::metadata(format!("/proc/{pid}/ns/mnt")).ok().map(|namespace| namespace.ino())
 }
 
 /// The program and its arguments. A title that the process has set, as Redis does, is split at its spaces.
-pub(crate) fn arguments(pid: u32) -> Vec<String> {
+pub(crate) fn arguments(pid: ProcessId) -> Vec<String> {
     match &strings(pid, "cmdline")[..] {
         [title] => title.split_whitespace().map(Into::into).collect(),
         arguments => arguments.to_vec(),
@@ -27,18 +28,18 @@ pub(crate) fn arguments(pid: u32) -> Vec<String> {
 }
 
 /// The variables that the process was started with, as `NAME=VALUE`.
-pub(crate) fn environment(pid: u32) -> Vec<String> {
+pub(crate) fn environment(pid: ProcessId) -> Vec<String> {
     strings(pid, "environ")
 }
 
-fn strings(pid: u32, file: &str) -> Vec<String> {
+fn strings(pid: ProcessId, file: &str) -> Vec<String> {
     let bytes = read(pid, file).unwrap_or_default();
     String::from_utf8_lossy(&bytes).split('\0').filter(|text| !text.is_empty()).map(Into::into).collect()
 }
 
 /// The text of a regular file, or of each one in a directory, at a path as the process sees it. The process chooses the
 /// path, so the files are opened with its IDs. Empty files are omitted, since they may be kernel interfaces that block.
-pub(crate) fn read_files(pid: u32, path: &str) -> Vec<String> {
+pub(crate) fn read_files(pid: ProcessId, path: &str) -> Vec<String> {
     let Ok(root) = File::open(format!("/proc/{pid}/root")) else { return Vec::new() };
     let path = fs::read_link(format!("/proc/{pid}/cwd")).unwrap_or_default().join(path);
     let text = |path: &Path| {
@@ -54,7 +55,7 @@ pub(crate) fn read_files(pid: u32, path: &str) -> Vec<String> {
 }
 
 /// Runs `open` with the file permissions of the process.
-fn as_process<T: Send>(pid: u32, open: impl FnOnce() -> T + Send) -> Option<T> {
+fn as_process<T: Send>(pid: ProcessId, open: impl FnOnce() -> T + Send) -> Option<T> {
     let ids =
         |field| status_field(pid, field)?.split_whitespace().map(|id| id.parse().ok()).collect::<Option<Vec<_>>>();
     // The last of the four IDs is the one for file access.

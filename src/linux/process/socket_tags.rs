@@ -13,6 +13,7 @@ use socket2::{Domain, Socket};
 
 use super::caller::may_act_for;
 use super::{copy, descriptors};
+use crate::id::{Inode, ProcessId};
 
 const TAG_MASK: u32 = 0xf000_0000;
 const TAG: u32 = 0x5000_0000;
@@ -28,7 +29,7 @@ pub(crate) struct Tagged {
 }
 
 /// Tags the IP sockets of a process, unless they have a tag. Fails if this process may not trace the other one.
-pub(crate) fn add(pid: u32) -> io::Result<Tagged> {
+pub(crate) fn add(pid: ProcessId) -> io::Result<Tagged> {
     let mut tagged = Tagged::default();
     for socket in ip_sockets(pid) {
         let (inode, socket) = socket?;
@@ -36,7 +37,7 @@ pub(crate) fn add(pid: u32) -> io::Result<Tagged> {
             tag if tag & TAG_MASK == TAG => tagged.tags.push(tag),
             own if own > OWN_PRIORITY || !is_callers(&socket) => tagged.skipped += 1,
             own => {
-                let tag = TAG | (inode << 4 & !TAG_MASK) | own;
+                let tag = TAG | (inode.0 << 4 & !TAG_MASK) | own;
                 set_priority(&socket, tag)?;
                 tagged.tags.push(tag);
             }
@@ -46,7 +47,7 @@ pub(crate) fn add(pid: u32) -> io::Result<Tagged> {
 }
 
 /// Restores the priorities of a process's sockets, as far as possible.
-pub(crate) fn remove(pid: u32) {
+pub(crate) fn remove(pid: ProcessId) {
     for (_, socket) in ip_sockets(pid).map_while(Result::ok) {
         if let Some(tag) = priority(&socket).ok().filter(|tag| tag & TAG_MASK == TAG && is_callers(&socket)) {
             let _ = set_priority(&socket, tag & OWN_PRIORITY);
@@ -60,7 +61,7 @@ fn is_callers(socket: &Socket) -> bool {
 }
 
 /// Duplicates one socket at a time, because a process may have more than playdead's limit of open files.
-fn ip_sockets(pid: u32) -> impl Iterator<Item = io::Result<(u32, Socket)>> {
+fn ip_sockets(pid: ProcessId) -> impl Iterator<Item = io::Result<(Inode, Socket)>> {
     descriptors(pid).filter_map(move |(inode, descriptor)| match copy(pid, descriptor) {
         Ok(socket) if matches!(socket.domain(), Ok(Domain::IPV4 | Domain::IPV6)) => Some(Ok((inode, socket))),
         // The socket may have been closed, or the process may have exited.

@@ -8,22 +8,23 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use super::{Stat, ancestors, read, sockets};
+use crate::id::{Inode, NetnsId, ProcessId};
 use crate::linux::netns::NetNs;
 use crate::linux::thread::lock;
 
 /// A lazily filled view of all processes.
 #[derive(Default)]
 pub(crate) struct ProcessTable {
-    pids: OnceLock<Vec<u32>>,
-    children: OnceLock<HashMap<u32, Vec<u32>>>,
-    own_ancestors: OnceLock<Vec<u32>>,
-    sockets: Mutex<HashMap<u32, Arc<HashSet<u32>>>>,
+    pids: OnceLock<Vec<ProcessId>>,
+    children: OnceLock<HashMap<ProcessId, Vec<ProcessId>>>,
+    own_ancestors: OnceLock<Vec<ProcessId>>,
+    sockets: Mutex<HashMap<ProcessId, Arc<HashSet<Inode>>>>,
 }
 
 impl ProcessTable {
     /// Processes with these sockets. `parent` has started playdead.
     #[cfg(test)]
-    pub(crate) fn described(sockets: std::collections::BTreeMap<u32, Vec<u32>>, parent: u32) -> Self {
+    pub(crate) fn described(sockets: std::collections::BTreeMap<ProcessId, Vec<Inode>>, parent: ProcessId) -> Self {
         let pids: Vec<_> = sockets.keys().copied().collect();
         let sockets = sockets.into_iter().map(|(pid, inodes)| (pid, Arc::new(inodes.into_iter().collect())));
         Self {
@@ -35,7 +36,7 @@ impl ProcessTable {
     }
 
     /// The IDs of all processes, the lowest first.
-    pub(crate) fn pids(&self) -> &[u32] {
+    pub(crate) fn pids(&self) -> &[ProcessId] {
         self.pids.get_or_init(|| {
             let entries = Path::new("/proc").read_dir().into_iter().flatten().flatten();
             entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
@@ -43,13 +44,13 @@ impl ProcessTable {
     }
 
     /// The processes that have not exited.
-    pub(crate) fn running(&self) -> impl Iterator<Item = (u32, Stat)> {
+    pub(crate) fn running(&self) -> impl Iterator<Item = (ProcessId, Stat)> {
         let all = self.pids().iter().filter_map(|pid| Some((*pid, Stat::of(*pid)?)));
         all.filter(|(_, stat)| !stat.has_exited())
     }
 
     /// The arguments of every process, starting with its program.
-    pub(crate) fn command_lines(&self) -> impl Iterator<Item = (u32, Vec<String>)> {
+    pub(crate) fn command_lines(&self) -> impl Iterator<Item = (ProcessId, Vec<String>)> {
         self.pids().iter().filter_map(|pid| {
             let line = read(*pid, "cmdline")?;
             Some((*pid, String::from_utf8_lossy(&line).split('\0').map(Into::into).collect()))
@@ -57,14 +58,18 @@ impl ProcessTable {
     }
 
     /// The processes in the namespace with this [ID](NetNs::id).
-    pub(crate) fn in_netns(&self, id: (u64, u64)) -> Vec<u32> {
-        let is_inside = |pid: &u32| NetNs::id_at(&NetNs::path_of_pid(*pid)).is_ok_and(|own| own == id);
+    pub(crate) fn in_netns(&self, id: NetnsId) -> Vec<ProcessId> {
+        let is_inside = |pid: &ProcessId| NetNs::id_at(&NetNs::path_of_pid(*pid)).is_ok_and(|own| own == id);
         self.pids().iter().copied().filter(is_inside).collect()
     }
 
     /// `roots`, followed by their running descendants, parents first. A descendant that `is_left_out` selects is omitted
     /// together with its own descendants.
-    pub(crate) fn with_descendants(&self, roots: &[u32], is_left_out: impl Fn(u32) -> bool) -> Vec<u32> {
+    pub(crate) fn with_descendants(
+        &self,
+        roots: &[ProcessId],
+        is_left_out: impl Fn(ProcessId) -> bool,
+    ) -> Vec<ProcessId> {
         let mut found = roots.to_vec();
         // A reused ID can form a cycle.
         let mut seen: HashSet<_> = roots.iter().copied().collect();
@@ -81,18 +86,18 @@ impl ProcessTable {
     }
 
     /// The running processes of these sessions, and their descendants in other sessions.
-    pub(crate) fn of_sessions(&self, sessions: &[u32]) -> Vec<u32> {
+    pub(crate) fn of_sessions(&self, sessions: &[ProcessId]) -> Vec<ProcessId> {
         let members = self.running().filter(|(_, stat)| sessions.contains(&stat.session));
         let roots: Vec<_> = members.map(|(pid, _)| pid).collect();
         self.with_descendants(&roots, |_| false)
     }
 
     /// The running children of a process.
-    pub(crate) fn children_of(&self, pid: u32) -> &[u32] {
+    pub(crate) fn children_of(&self, pid: ProcessId) -> &[ProcessId] {
         self.children().get(&pid).map_or(&[], Vec::as_slice)
     }
 
-    fn children(&self) -> &HashMap<u32, Vec<u32>> {
+    fn children(&self) -> &HashMap<ProcessId, Vec<ProcessId>> {
         self.children.get_or_init(|| {
             let mut children = HashMap::<_, Vec<_>>::new();
             for (pid, stat) in self.running() {
@@ -103,18 +108,18 @@ impl ProcessTable {
     }
 
     /// This process, its parent, and so on.
-    pub(crate) fn own_ancestors(&self) -> &[u32] {
-        self.own_ancestors.get_or_init(|| ancestors(std::process::id()).collect())
+    pub(crate) fn own_ancestors(&self) -> &[ProcessId] {
+        self.own_ancestors.get_or_init(|| ancestors(ProcessId::own()).collect())
     }
 
     /// The inodes of the sockets that a process has open.
-    pub(crate) fn sockets(&self, pid: u32) -> Arc<HashSet<u32>> {
+    pub(crate) fn sockets(&self, pid: ProcessId) -> Arc<HashSet<Inode>> {
         let mut known = lock(&self.sockets);
         Arc::clone(known.entry(pid).or_insert_with(|| Arc::new(sockets(pid).into_iter().collect())))
     }
 
     /// The inodes of the sockets that any of these processes has open.
-    pub(crate) fn sockets_of(&self, pids: &[u32]) -> HashSet<u32> {
+    pub(crate) fn sockets_of(&self, pids: &[ProcessId]) -> HashSet<Inode> {
         let mut inodes = HashSet::new();
         for pid in pids {
             inodes.extend(self.sockets(*pid).iter());
@@ -123,7 +128,7 @@ impl ProcessTable {
     }
 
     /// The processes that have any of these sockets open.
-    pub(crate) fn holders(&self, inodes: &HashSet<u32>) -> impl Iterator<Item = u32> {
+    pub(crate) fn holders(&self, inodes: &HashSet<Inode>) -> impl Iterator<Item = ProcessId> {
         self.pids().iter().copied().filter(|pid| !self.sockets(*pid).is_disjoint(inodes))
     }
 }
@@ -134,10 +139,12 @@ mod tests {
 
     #[test]
     fn descendants_follow_their_parents_once_and_a_subtree_can_be_left_out() {
-        let children = HashMap::from([(1, vec![2, 3]), (2, vec![4]), (3, vec![5]), (5, vec![1])]);
+        let ids = |numbers: &[u32]| numbers.iter().copied().map(ProcessId).collect::<Vec<_>>();
+        let children = [(1, ids(&[2, 3])), (2, ids(&[4])), (3, ids(&[5])), (5, ids(&[1]))];
+        let children = HashMap::from(children.map(|(parent, children)| (ProcessId(parent), children)));
         let table = ProcessTable { children: children.into(), ..ProcessTable::default() };
-        assert_eq!(table.with_descendants(&[1], |_| false), [1, 2, 3, 4, 5]);
-        assert_eq!(table.with_descendants(&[1], |pid| pid == 2), [1, 3, 5]);
-        assert_eq!(table.with_descendants(&[2, 4], |_| false), [2, 4]);
+        assert_eq!(table.with_descendants(&ids(&[1]), |_| false), ids(&[1, 2, 3, 4, 5]));
+        assert_eq!(table.with_descendants(&ids(&[1]), |pid| pid.0 == 2), ids(&[1, 3, 5]));
+        assert_eq!(table.with_descendants(&ids(&[2, 4]), |_| false), ids(&[2, 4]));
     }
 }

@@ -246,6 +246,7 @@ mod tests {
     use nix::sys::signal::kill;
 
     use super::*;
+    use crate::id::ProcessId;
     use crate::linux::process;
     use crate::linux::process::child::poll_until;
     use crate::linux::process::privilege::in_own_session;
@@ -258,12 +259,12 @@ mod tests {
         shell
     }
 
-    fn printed_pid(stdout: &[u8]) -> u32 {
+    fn printed_pid(stdout: &[u8]) -> ProcessId {
         String::from_utf8_lossy(stdout).trim().parse().unwrap()
     }
 
     /// A zombie has no command line.
-    fn is_running(pid: u32) -> bool {
+    fn is_running(pid: ProcessId) -> bool {
         process::read(pid, "cmdline").is_some_and(|line| !line.is_empty())
     }
 
@@ -281,7 +282,7 @@ mod tests {
         let output = Tool::new(&mut shell("sleep 600 & echo $!"), GENEROUS).run().unwrap();
         let grandchild = printed_pid(&output.stdout);
         assert!(poll_until(Instant::now() + GENEROUS, || is_running(grandchild)));
-        kill(Pid::from_raw(grandchild.cast_signed()), Signal::SIGKILL).unwrap();
+        kill(grandchild.into(), Signal::SIGKILL).unwrap();
     }
 
     #[test]

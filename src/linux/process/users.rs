@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
+use crate::id::ProcessId;
 use crate::linux::netns::NetNs;
 use crate::linux::process;
 use crate::linux::process::table::ProcessTable;
@@ -18,7 +19,7 @@ pub struct Users {
     /// Whether one is root, or a user of playdead or its ancestors. A test can start clients as such a user.
     pub include_caller: bool,
     /// All processes of these users in the network namespace. `None` if another program uses one of the IDs.
-    pub exclusive_to: Option<Vec<u32>>,
+    pub exclusive_to: Option<Vec<ProcessId>>,
 }
 
 impl Users {
@@ -27,13 +28,13 @@ impl Users {
     pub(in crate::linux) fn of(
         ns: &NetNs,
         processes: &ProcessTable,
-        pids: &[u32],
-        has_sockets: impl Fn(u32) -> bool,
+        pids: &[ProcessId],
+        has_sockets: impl Fn(ProcessId) -> bool,
     ) -> Option<Self> {
         // A socket belongs to the file system user ID of its creator.
         let ids: BTreeSet<_> = pids.iter().filter_map(|pid| user_ids(*pid).pop()).collect();
         let ids_in_rules = translate(ns, pids, &ids).filter(|ids| !ids.is_empty())?;
-        let has_id = |pid: &u32| user_ids(*pid).iter().any(|id| ids.contains(id));
+        let has_id = |pid: &ProcessId| user_ids(*pid).iter().any(|id| ids.contains(id));
         let include_caller = ids.contains(&0) || processes.own_ancestors().iter().any(has_id);
         let exclusive_to = if include_caller {
             None
@@ -46,15 +47,16 @@ impl Users {
 }
 
 /// The real, effective, saved and file system user ID of a process.
-pub(in crate::linux) fn user_ids(pid: u32) -> Vec<u32> {
+pub(in crate::linux) fn user_ids(pid: ProcessId) -> Vec<u32> {
     process::status_field(pid, "Uid").as_deref().map(numbers).unwrap_or_default()
 }
 
 /// Translates user IDs into the user namespace that owns `ns`. Unless that is playdead's, one of `pids` must be in it.
-fn translate(ns: &NetNs, pids: &[u32], ids: &BTreeSet<u32>) -> Option<Vec<u32>> {
+fn translate(ns: &NetNs, pids: &[ProcessId], ids: &BTreeSet<u32>) -> Option<Vec<u32>> {
     let owner = ns.user_namespace()?;
-    let is_in_owner = |pid: u32| fs::metadata(format!("/proc/{pid}/ns/user")).is_ok_and(|file| file.ino() == owner);
-    if is_in_owner(std::process::id()) {
+    let is_in_owner =
+        |pid: ProcessId| fs::metadata(format!("/proc/{pid}/ns/user")).is_ok_and(|file| file.ino() == owner);
+    if is_in_owner(ProcessId::own()) {
         return Some(ids.iter().copied().collect());
     }
     let map = process::read(*pids.iter().find(|pid| is_in_owner(**pid))?, "uid_map")?;

@@ -11,20 +11,19 @@ use ipnet::IpNet;
 use super::ping::HopCounts;
 use super::source::{Namespaces, Source};
 use super::{Identity, Snapshot};
+use crate::id::{Inode, ProcessId};
 use crate::linux::netlink::conntrack::TrackedConnection;
 use crate::linux::netlink::route::{Address, Interface, Neighbour, NextHop, Route, Way};
-use crate::linux::netlink::sockets::{
-    Connection, Ends, HeldSocket, Protocol, RecentSocket, Served, TcpSockets, TcpState,
-};
+use crate::linux::netlink::sockets::{Ends, Protocol, Served, Socket};
 use crate::linux::netns::NetNs;
 use crate::linux::process::cgroup::Group;
 use crate::linux::process::table::ProcessTable;
 use crate::linux::process::users::Users;
 
 /// The test itself, which is an ancestor of playdead.
-pub(crate) const TEST_PROCESS: u32 = 2;
+pub(crate) const TEST_PROCESS: ProcessId = ProcessId(2);
 /// The holder of a socket that `/proc` does not show.
-pub(crate) const HIDDEN_PROCESS: u32 = 0;
+pub(crate) const HIDDEN_PROCESS: ProcessId = ProcessId::NONE;
 
 const LOOPBACK: u32 = 1;
 const ETHERNET: u32 = 2;
@@ -40,10 +39,10 @@ pub(crate) struct Description {
     default_gateway: Option<IpAddr>,
     forwards: bool,
     listeners: Vec<Served>,
-    tcp: TcpSockets,
+    tcp: Vec<Socket>,
     /// The inodes of each process's sockets.
-    sockets: BTreeMap<u32, Vec<u32>>,
-    cgroups: HashMap<u32, Group>,
+    sockets: BTreeMap<ProcessId, Vec<Inode>>,
+    cgroups: HashMap<ProcessId, Group>,
     others: Vec<Description>,
 }
 
@@ -88,39 +87,22 @@ impl Description {
         self
     }
 
-    pub(crate) fn listener(mut self, pid: u32, at: &str) -> Self {
+    pub(crate) fn listener(mut self, pid: ProcessId, at: &str) -> Self {
         let inode = self.open_socket(pid);
         self.listeners.push(Served { at: at.parse().unwrap(), protocol: Protocol::Tcp, inode, queue_room: 129 });
         self
     }
 
     /// Adds an established connection, given as `LOCAL>REMOTE`.
-    pub(crate) fn connection(mut self, pid: u32, text: &str) -> Self {
-        let (local, remote) = ends(text);
+    pub(crate) fn connection(mut self, pid: ProcessId, text: &str) -> Self {
         let inode = self.open_socket(pid);
-        self.tcp.ends.push((local, remote));
-        self.tcp.held.push(HeldSocket { local, remote, inode, uid: ROOT });
-        self.tcp.open.push(Connection {
-            local,
-            remote,
-            state: TcpState::Established,
-            unread: 0,
-            has_unread_fin: false,
-            unsent: 0,
-            is_retransmitting: false,
-            has_timer: false,
-            accepted: true,
-            inode,
-            keyed: false,
-            sent_window: 0,
-            heard_window: 0,
-        });
+        self.tcp.push(Socket::idle(ends(text), inode));
         self
     }
 
     /// Gives all connections so far this many unread and unacknowledged bytes.
     pub(crate) fn with_queues(mut self, unread: u32, unsent: u32) -> Self {
-        for connection in &mut self.tcp.open {
+        for connection in &mut self.tcp {
             connection.unread = unread;
             connection.unsent = unsent;
         }
@@ -128,9 +110,9 @@ impl Description {
     }
 
     /// Puts the process alone into a cgroup.
-    pub(crate) fn own_cgroup(mut self, pid: u32, path: &str) -> Self {
+    pub(crate) fn own_cgroup(mut self, pid: ProcessId, path: &str) -> Self {
         self.cgroups
-            .insert(pid, Group { id: pid.into(), level: 1, path: path.into(), members: vec![pid], is_own: true });
+            .insert(pid, Group { id: pid.0.into(), level: 1, path: path.into(), members: vec![pid], is_own: true });
         self
     }
 
@@ -155,9 +137,9 @@ impl Description {
         Snapshot::new(Box::new(self.clone()), Arc::new(ProcessTable::described(sockets, TEST_PROCESS)))
     }
 
-    fn open_socket(&mut self, pid: u32) -> u32 {
+    fn open_socket(&mut self, pid: ProcessId) -> Inode {
         let inodes = self.sockets.entry(pid).or_default();
-        let inode = 1000 * pid + u32::try_from(inodes.len()).unwrap() + 1;
+        let inode = Inode(1000 * pid.0 + u32::try_from(inodes.len()).unwrap() + 1);
         inodes.push(inode);
         inode
     }
@@ -230,23 +212,19 @@ impl Source for Description {
         Ok(self.listeners.iter().copied().filter(|listener| listener.protocol == protocol).collect())
     }
 
-    fn tcp_sockets(&self) -> Result<TcpSockets> {
+    fn tcp_sockets(&self) -> Result<Vec<Socket>> {
         Ok(self.tcp.clone())
     }
 
-    fn recent_sockets(&self) -> Result<Vec<RecentSocket>> {
-        let mut sockets = Vec::new();
-        for (cookie, connection) in (1..).zip(&self.tcp.open) {
-            sockets.push(RecentSocket { ends: connection.ends(), inode: connection.inode, cookie });
-        }
-        Ok(sockets)
+    fn recent_sockets(&self) -> Result<Vec<Socket>> {
+        self.tcp_sockets()
     }
 
-    fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Connection>> {
-        Ok(self.tcp.open.iter().filter(|connection| wanted.contains(&connection.ends())).cloned().collect())
+    fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Socket>> {
+        Ok(self.tcp.iter().filter(|connection| wanted.contains(&connection.ends())).copied().collect())
     }
 
-    fn connected_udp(&self) -> Result<Vec<HeldSocket>> {
+    fn connected_udp(&self) -> Result<Vec<Socket>> {
         Ok(Vec::new())
     }
 
@@ -254,7 +232,7 @@ impl Source for Description {
         Ok(Vec::new())
     }
 
-    fn identify(&self, _: &Snapshot, pids: &[u32]) -> Result<Identity> {
+    fn identify(&self, _: &Snapshot, pids: &[ProcessId]) -> Result<Identity> {
         let users = Users { ids: [ROOT].into(), ids_in_rules: vec![ROOT], include_caller: true, exclusive_to: None };
         let own_cgroup = pids.first().and_then(|pid| self.cgroups.get(pid)).cloned();
         Ok(Identity { pids: pids.to_vec(), own_cgroup, users: Some(users), shared_service: None })

@@ -3,6 +3,7 @@
 use anyhow::Result;
 
 use super::Snapshot;
+use crate::id::ProcessId;
 use crate::linux::netlink::sockets::Protocol;
 use crate::linux::process;
 use crate::linux::process::cgroup::{self, Group};
@@ -13,7 +14,7 @@ use crate::linux::process::users::Users;
 pub(crate) struct Identity {
     /// All processes of the program: those that were asked about, their descendants, and those that only its cgroup
     /// or user reveals.
-    pub(crate) pids: Vec<u32>,
+    pub(crate) pids: Vec<ProcessId>,
     /// Its cgroup, if that contains no other program.
     pub(crate) own_cgroup: Option<Group>,
     /// `None` if rules cannot match its users.
@@ -23,7 +24,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    pub(super) fn read(snapshot: &Snapshot, pids: &[u32]) -> Result<Self> {
+    pub(super) fn read(snapshot: &Snapshot, pids: &[ProcessId]) -> Result<Self> {
         let has_sockets = |pid| has_ip_sockets(snapshot, pid);
         let users = Users::of(snapshot.ns()?, snapshot.processes(), pids, has_sockets);
         let group = cgroup::of_processes(pids, has_sockets);
@@ -44,20 +45,20 @@ impl Identity {
 
 /// The name of a shared cgroup if it is a service. The other processes of a launcher such as dockerd serve other
 /// purposes, so its service does not count.
-fn service_of(snapshot: &Snapshot, shared: &Group, pids: &[u32]) -> Option<String> {
+fn service_of(snapshot: &Snapshot, shared: &Group, pids: &[ProcessId]) -> Option<String> {
     let name = shared.path.rsplit('/').next()?;
     if !name.ends_with(".service") {
         return None;
     }
     let is_launcher =
-        |pid: &u32| process::has_unix_listener(*pid) && !pids.contains(pid) && !has_ip_sockets(snapshot, *pid);
+        |pid: &ProcessId| process::has_unix_listener(*pid) && !pids.contains(pid) && !has_ip_sockets(snapshot, *pid);
     if shared.members.iter().any(is_launcher) { None } else { Some(name.to_owned()) }
 }
 
 /// Unix sockets do not count, because every service has one to the journal.
-fn has_ip_sockets(snapshot: &Snapshot, pid: u32) -> bool {
+fn has_ip_sockets(snapshot: &Snapshot, pid: ProcessId) -> bool {
     let own = snapshot.processes().sockets(pid);
     let mut listeners = Protocol::ALL.into_iter().flat_map(|protocol| snapshot.listeners(protocol).unwrap_or_default());
     listeners.any(|listener| own.contains(&listener.inode))
-        || snapshot.connections().unwrap_or_default().iter().any(|connection| own.contains(&connection.inode))
+        || snapshot.connections().into_iter().flatten().any(|connection| own.contains(&connection.inode))
 }

@@ -11,11 +11,10 @@ use anyhow::Result;
 use super::ping::{self, HopCounts};
 use super::source::{Namespaces, Source};
 use super::{Identity, Snapshot, fill, multicast};
+use crate::id::ProcessId;
 use crate::linux::netlink::conntrack::{self, TrackedConnection};
 use crate::linux::netlink::route::{Address, Interface, Neighbour, NextHop, Route, RouteSocket};
-use crate::linux::netlink::sockets::{
-    Connection, DiagSocket, Ends, HeldSocket, Protocol, RecentSocket, Served, TcpSockets,
-};
+use crate::linux::netlink::sockets::{DiagSocket, Ends, Protocol, Served, Socket};
 use crate::linux::netns::NetNs;
 use crate::linux::process::table::ProcessTable;
 use crate::linux::{namespaces, sysctl};
@@ -82,19 +81,19 @@ impl<N: Borrow<NetNs> + Send + Sync> Source for Live<N> {
         self.sockets()?.listeners(protocol)
     }
 
-    fn tcp_sockets(&self) -> Result<TcpSockets> {
+    fn tcp_sockets(&self) -> Result<Vec<Socket>> {
         self.sockets()?.tcp_sockets()
     }
 
-    fn recent_sockets(&self) -> Result<Vec<RecentSocket>> {
+    fn recent_sockets(&self) -> Result<Vec<Socket>> {
         self.sockets()?.recent_sockets()
     }
 
-    fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Connection>> {
+    fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Socket>> {
         Ok(self.sockets()?.look_up(wanted))
     }
 
-    fn connected_udp(&self) -> Result<Vec<HeldSocket>> {
+    fn connected_udp(&self) -> Result<Vec<Socket>> {
         self.sockets()?.connected_udp()
     }
 
@@ -102,7 +101,7 @@ impl<N: Borrow<NetNs> + Send + Sync> Source for Live<N> {
         conntrack::established(self.ns.borrow())
     }
 
-    fn identify(&self, snapshot: &Snapshot, pids: &[u32]) -> Result<Identity> {
+    fn identify(&self, snapshot: &Snapshot, pids: &[ProcessId]) -> Result<Identity> {
         Identity::read(snapshot, pids)
     }
 

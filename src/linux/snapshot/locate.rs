@@ -14,7 +14,7 @@ use ipnet::IpNet;
 use super::Snapshot;
 use super::source::Namespaces;
 use crate::linux::netlink::route::Interface;
-use crate::linux::netlink::sockets::{Connection, Ends};
+use crate::linux::netlink::sockets::{Ends, Socket};
 
 /// Maximum number of connections that are looked up to identify the namespace of a peer.
 const MAX_SAMPLED_CONNECTIONS: usize = 3;
@@ -28,7 +28,7 @@ pub(crate) trait KnownConnection: Clone + Eq + Hash {
 /// The peer's address comes first.
 impl KnownConnection for Ends {
     fn found_in(namespace: &Snapshot, connections: &[Self]) -> Result<HashSet<Self>> {
-        Ok(namespace.look_up(connections)?.iter().map(Connection::ends).collect())
+        Ok(namespace.look_up(connections)?.iter().map(Socket::ends).collect())
     }
 }
 
@@ -175,14 +175,15 @@ impl Snapshot<'_> {
 mod tests {
     use super::super::description::{Description, ends};
     use super::*;
+    use crate::id::ProcessId;
 
     const CONNECTIONS: [&str; 3] =
         ["10.0.0.2:80>10.0.0.1:40001", "10.0.0.2:80>10.0.0.1:40002", "10.0.0.2:80>10.0.0.1:40003"];
 
     /// A namespace with the peer's address and some of its connections. Its listener names it.
     fn server(name: u16, connections: &[&str]) -> Description {
-        let server = Description::host("10.0.0.2/24").listener(7, &format!("0.0.0.0:{name}"));
-        connections.iter().fold(server, |server, connection| server.connection(7, connection))
+        let server = Description::host("10.0.0.2/24").listener(ProcessId(7), &format!("0.0.0.0:{name}"));
+        connections.iter().fold(server, |server, connection| server.connection(ProcessId(7), connection))
     }
 
     fn locate(client: &Description, peer: &str, known: &[&str]) -> Vec<u16> {
@@ -195,7 +196,9 @@ mod tests {
     #[test]
     fn a_namespace_needs_a_veth_or_most_connections_besides_the_address() {
         let client = Description::host("10.0.0.1/24");
-        let with_local_route = Description::host("10.0.0.9/24").listener(7, "0.0.0.0:3").connection(7, CONNECTIONS[0]);
+        let with_local_route = Description::host("10.0.0.9/24")
+            .listener(ProcessId(7), "0.0.0.0:3")
+            .connection(ProcessId(7), CONNECTIONS[0]);
         for (case, client, known, expected) in [
             ("address only", client.clone().unlinked(server(1, &[])), &CONNECTIONS[..0], vec![]),
             ("veth", client.clone().unlinked(server(1, &[])).linked(server(2, &[])), &[], vec![2]),

@@ -28,11 +28,10 @@ use self::ping::HopCounts;
 use self::source::Source;
 use super::netlink::conntrack::TrackedConnection;
 use super::netlink::route::{Address, Interface, Neighbour, NextHop, Route};
-use super::netlink::sockets::{
-    ClosingSocket, Connection, Ends, HeldSocket, Protocol, RecentSocket, Served, TcpActivity, TcpSockets,
-};
+use super::netlink::sockets::{Ends, Protocol, Served, Socket};
 use super::netns::NetNs;
 use super::process::table::ProcessTable;
+use crate::id::ProcessId;
 
 /// Debian's `/etc/hosts` maps the host name to this address, which no device has.
 const HOST_NAME_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
@@ -49,8 +48,8 @@ pub struct Snapshot<'a> {
     next_hops: OnceLock<Vec<NextHop>>,
     tcp_listeners: OnceLock<Vec<Served>>,
     udp_listeners: OnceLock<Vec<Served>>,
-    tcp: OnceLock<TcpSockets>,
-    connected_udp: OnceLock<Vec<HeldSocket>>,
+    tcp: OnceLock<Vec<Socket>>,
+    connected_udp: OnceLock<Vec<Socket>>,
     tracked: OnceLock<Vec<TrackedConnection>>,
 }
 
@@ -200,43 +199,29 @@ impl<'a> Snapshot<'a> {
         Ok(ips)
     }
 
-    fn tcp(&self) -> Result<&TcpSockets> {
-        fill(&self.tcp, || self.source.tcp_sockets())
+    /// The TCP sockets that neither listen nor are in TIME-WAIT, once for each end that is in the namespace.
+    pub(crate) fn tcp_sockets(&self) -> Result<&[Socket]> {
+        Ok(fill(&self.tcp, || self.source.tcp_sockets())?)
     }
 
-    /// The TCP connections that are open in at least one direction, once for each end that is in the namespace.
-    pub fn connections(&self) -> Result<&[Connection]> {
-        Ok(&self.tcp()?.open)
+    /// The [open](Socket::is_open) TCP sockets.
+    pub fn connections(&self) -> Result<impl Iterator<Item = &Socket>> {
+        Ok(self.tcp_sockets()?.iter().filter(|socket| socket.is_open()))
     }
 
-    /// The TCP sockets that a process holds and that are connected or connecting.
-    pub(crate) fn held_tcp(&self) -> Result<&[HeldSocket]> {
-        Ok(&self.tcp()?.held)
+    /// The [writable](Socket::is_writable) TCP sockets.
+    pub(crate) fn writable_tcp(&self) -> Result<impl Iterator<Item = &Socket>> {
+        Ok(self.tcp_sockets()?.iter().filter(|socket| socket.is_writable()))
     }
 
-    /// The progress of the [`held_tcp`](Self::held_tcp) sockets.
-    pub(crate) fn activity(&self) -> Result<&[TcpActivity]> {
-        Ok(&self.tcp()?.activity)
-    }
-
-    /// The TCP sockets that wait only for the ACK of their FIN.
-    pub(crate) fn closing(&self) -> Result<&[ClosingSocket]> {
-        Ok(&self.tcp()?.closing)
-    }
-
-    /// The ends of all TCP connections, including those that both sides have closed but not yet acknowledged.
-    pub(crate) fn all_ends(&self) -> Result<&[Ends]> {
-        Ok(&self.tcp()?.ends)
-    }
-
-    /// The sockets of [`all_ends`](Self::all_ends) and those in TIME-WAIT. The list is not stored, and can be long.
-    pub(crate) fn recent_sockets(&self) -> Result<Vec<RecentSocket>> {
+    /// The [`tcp_sockets`](Self::tcp_sockets) and those in TIME-WAIT. The list is not stored, and can be long.
+    pub(crate) fn recent_sockets(&self) -> Result<Vec<Socket>> {
         self.source.recent_sockets()
     }
 
     /// Those of the `wanted` [`connections`](Self::connections) that exist. A few lookups are faster than a listing,
     /// which walks the kernel's whole hash table.
-    pub(crate) fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Connection>> {
+    pub(crate) fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Socket>> {
         const MAX_LOOKUPS: usize = 100;
         if wanted.is_empty() {
             return Ok(Vec::new());
@@ -245,11 +230,11 @@ impl<'a> Snapshot<'a> {
             return self.source.look_up(wanted);
         }
         let wanted: HashSet<_> = wanted.iter().collect();
-        Ok(self.connections()?.iter().filter(|connection| wanted.contains(&connection.ends())).cloned().collect())
+        Ok(self.connections()?.filter(|socket| wanted.contains(&socket.ends())).copied().collect())
     }
 
     /// The UDP sockets that a process holds and has connected.
-    pub(crate) fn connected_udp(&self) -> Result<&[HeldSocket]> {
+    pub(crate) fn connected_udp(&self) -> Result<&[Socket]> {
         Ok(fill(&self.connected_udp, || self.source.connected_udp())?)
     }
 
@@ -264,12 +249,12 @@ impl<'a> Snapshot<'a> {
     }
 
     /// The processes that run in the namespace.
-    pub(crate) fn pids(&self) -> Result<Vec<u32>> {
+    pub(crate) fn pids(&self) -> Result<Vec<ProcessId>> {
         Ok(self.processes.in_netns(self.ns()?.id()?))
     }
 
     /// What distinguishes these processes of the namespace from other programs.
-    pub(crate) fn identify(&self, pids: &[u32]) -> Result<Identity> {
+    pub(crate) fn identify(&self, pids: &[ProcessId]) -> Result<Identity> {
         self.source.identify(self, pids)
     }
 }
@@ -297,7 +282,7 @@ mod tests {
             ("[::]:80", "[::1]:80 [fd00::1]:80"),
             ("127.0.0.9:80", "127.0.0.9:80"),
         ] {
-            let host = Description::host("10.0.0.1/24 fd00::1/64").listener(7, bound);
+            let host = Description::host("10.0.0.1/24 fd00::1/64").listener(ProcessId(7), bound);
             let endpoints = host.snapshot().endpoints(&[Protocol::Tcp], |_| true).unwrap();
             let endpoints: Vec<_> = endpoints.iter().map(|endpoint| endpoint.at.to_string()).collect();
             assert_eq!(endpoints.join(" "), expected);

@@ -9,9 +9,10 @@ use anyhow::Result;
 
 use super::ping::HopCounts;
 use super::{Identity, Snapshot};
+use crate::id::ProcessId;
 use crate::linux::netlink::conntrack::TrackedConnection;
 use crate::linux::netlink::route::{Address, Interface, Neighbour, NextHop, Route};
-use crate::linux::netlink::sockets::{Connection, Ends, HeldSocket, Protocol, RecentSocket, Served, TcpSockets};
+use crate::linux::netlink::sockets::{Ends, Protocol, Served, Socket};
 use crate::linux::netns::NetNs;
 use crate::linux::process::table::ProcessTable;
 
@@ -30,12 +31,12 @@ pub(super) trait Source: Send + Sync {
     fn sysctl(&self, key: &str) -> Result<Option<String>>;
     fn multicast_groups(&self) -> Result<BTreeSet<IpAddr>>;
     fn listeners(&self, protocol: Protocol) -> Result<Vec<Served>>;
-    fn tcp_sockets(&self) -> Result<TcpSockets>;
-    fn recent_sockets(&self) -> Result<Vec<RecentSocket>>;
-    fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Connection>>;
-    fn connected_udp(&self) -> Result<Vec<HeldSocket>>;
+    fn tcp_sockets(&self) -> Result<Vec<Socket>>;
+    fn recent_sockets(&self) -> Result<Vec<Socket>>;
+    fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Socket>>;
+    fn connected_udp(&self) -> Result<Vec<Socket>>;
     fn tracked(&self) -> Result<Vec<TrackedConnection>>;
-    fn identify(&self, snapshot: &Snapshot, pids: &[u32]) -> Result<Identity>;
+    fn identify(&self, snapshot: &Snapshot, pids: &[ProcessId]) -> Result<Identity>;
     /// All namespaces of the host that can be opened, including this one.
     fn namespaces(&self, processes: &Arc<ProcessTable>) -> Result<Namespaces>;
     /// The ID that this namespace has assigned to the other one, as in [`Interface::far_netns`].

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Access, ExportedCluster};
 use crate::fault::{Lifetime, ProgramScope};
+use crate::id::ProcessId;
 use crate::inject::NetnsSelector;
 use crate::ops::request::{HealRequest, HealthRequest, ProbeCall, RenewRequest, Subjects};
 use crate::ops::request::{Injection, ObserveRequest, PrepareOptions, Subject};
@@ -35,7 +36,7 @@ pub(crate) enum Call {
     },
     AddToScope {
         scope: ProgramScope,
-        pid: u32,
+        pid: ProcessId,
     },
     /// Returns the observer's id and its notes.
     Observe(ObserveRequest),
@@ -71,7 +72,7 @@ pub(crate) enum FaultCall {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum ObserverCall {
-    Add(u32),
+    Add(ProcessId),
     Follow(Vec<SocketAddr>),
     Unfollow,
     IsPeerAbsent,

@@ -9,6 +9,7 @@ use anyhow::Result;
 
 use super::POLL_INTERVAL;
 use super::command::StepCommand;
+use crate::id::ProcessId;
 use crate::record::{Event, background_failure};
 use crate::scenario::file::Run;
 use crate::scenario::file::describe::first_line;
@@ -47,12 +48,12 @@ impl Background {
     }
 
     /// The session IDs of the commands.
-    pub(super) fn sessions(&self) -> Vec<u32> {
+    pub(super) fn sessions(&self) -> Vec<ProcessId> {
         self.0.iter().map(|step| step.command.job.session()).collect()
     }
 
     /// The session ID of the latest command with this step name.
-    pub(super) fn session_of(&self, name: &str) -> Option<u32> {
+    pub(super) fn session_of(&self, name: &str) -> Option<ProcessId> {
         let step = self.0.iter().rfind(|step| step.name.as_deref() == Some(name))?;
         Some(step.command.job.session())
     }

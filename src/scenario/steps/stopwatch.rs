@@ -10,8 +10,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use nix::unistd::Pid;
 
+use crate::id::ProcessId;
 use crate::linux::process::child::is_alive;
 use crate::linux::thread::{lock, start};
 use crate::record::OutputSample;
@@ -34,7 +34,7 @@ struct Readings {
 
 impl Stopwatch {
     /// `pid` is a child of this process.
-    pub(super) fn start(pid: u32, output: File) -> Result<Self> {
+    pub(super) fn start(pid: ProcessId, output: File) -> Result<Self> {
         let readings = Arc::<Mutex<Readings>>::default();
         let shared = Arc::clone(&readings);
         let (stop, stopped) = channel();
@@ -64,7 +64,7 @@ impl Drop for Stopwatch {
 }
 
 impl Readings {
-    fn update(&mut self, pid: u32, output: &File) {
+    fn update(&mut self, pid: ProcessId, output: &File) {
         let now = Instant::now();
 
         let known_length = self.samples.last().map_or(0, |last| last.length);
@@ -73,7 +73,7 @@ impl Readings {
             self.samples.push(OutputSample { length, at: now });
         }
 
-        if self.exited.is_none() && !is_alive(Pid::from_raw(pid.cast_signed())) {
+        if self.exited.is_none() && !is_alive(pid.into()) {
             self.exited = Some(now);
         }
     }

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 
+use crate::id::ProcessId;
 use crate::scenario::storm::lab_route::LabVictims;
 
 /// Why a fault of a storm does not count.
@@ -59,7 +60,7 @@ impl<'a> StormEvidence<'a> {
     }
 
     /// Call this only while a fault is active. `sessions` are those of COMMAND.
-    pub(super) fn check_route(&mut self, sessions: &[u32]) -> Result<()> {
+    pub(super) fn check_route(&mut self, sessions: &[ProcessId]) -> Result<()> {
         if let Some(victims) = self.unreached
             && victims.is_reachable_by(sessions)?
         {

@@ -12,6 +12,7 @@ use anyhow::{Result, bail, ensure};
 
 use super::POLL_INTERVAL;
 use crate::cluster::{Node, ResolvedNode};
+use crate::id::{Inode, ProcessId};
 use crate::linux::netns::NetNs;
 use crate::linux::process::table::ProcessTable;
 use crate::linux::snapshot::Snapshot;
@@ -33,7 +34,7 @@ struct Connection {
 }
 
 /// The connections at one time, by the inode of their socket.
-type Connections = BTreeMap<u32, Connection>;
+type Connections = BTreeMap<Inode, Connection>;
 
 /// What the command has received from one member between two readings.
 #[derive(Default)]
@@ -45,7 +46,7 @@ struct Traffic {
 
 impl Runner<'_> {
     /// `session` is that of the background command called `name`.
-    pub(super) fn used_member(&self, name: &str, session: u32) -> Result<String> {
+    pub(super) fn used_member(&self, name: &str, session: ProcessId) -> Result<String> {
         let members = self.context.cluster.resolve(Node::is_member)?;
         let start = Instant::now();
         while read_connections(session, &members)?.is_empty() {
@@ -69,7 +70,7 @@ impl Runner<'_> {
     }
 }
 
-fn read_connections(session: u32, members: &[ResolvedNode]) -> Result<Connections> {
+fn read_connections(session: ProcessId, members: &[ResolvedNode]) -> Result<Connections> {
     let table = ProcessTable::default();
     let pids = table.of_sessions(&[session]);
     ensure!(!pids.is_empty(), "the command has exited");
@@ -84,8 +85,8 @@ fn read_connections(session: u32, members: &[ResolvedNode]) -> Result<Connection
         if !seen.insert(namespace.clone()) {
             continue;
         }
-        for socket in Snapshot::of(&ns).activity()? {
-            if socket.is_established
+        for socket in Snapshot::of(&ns).writable_tcp()? {
+            if socket.is_established()
                 && inodes.contains(&socket.inode)
                 && let Some(member) = member_at(socket.remote, &namespace, members)?
             {
@@ -170,7 +171,7 @@ mod tests {
     fn reading(sockets: &[(u32, &str, u64)]) -> Connections {
         let mut connections = Connections::new();
         for &(inode, member, received) in sockets {
-            connections.insert(inode, Connection { member: member.to_owned(), received });
+            connections.insert(Inode(inode), Connection { member: member.to_owned(), received });
         }
         connections
     }

@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use anyhow::Result;
 
 use crate::cluster::{Node, NodeLocation};
+use crate::id::ProcessId;
 use crate::lab;
 use crate::linux::netns::NetNs;
 use crate::linux::process::table::ProcessTable;
@@ -44,7 +45,7 @@ impl LabVictims {
     }
 
     /// Whether a process of these sessions, or a descendant of one, has a route to any victim now.
-    pub(in crate::scenario) fn is_reachable_by(&self, sessions: &[u32]) -> Result<bool> {
+    pub(in crate::scenario) fn is_reachable_by(&self, sessions: &[ProcessId]) -> Result<bool> {
         let mut seen = HashSet::new();
         for pid in ProcessTable::default().of_sessions(sessions) {
             // The process may have exited.

@@ -5,8 +5,9 @@ use std::net::{Shutdown, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 
 use nix::sys::socket::{AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, getsockname, socket};
+use playdead::id::ProcessId;
 use playdead::linux::net::tcp_kill::{How, as_killed};
-use playdead::linux::netlink::sockets::{Connection, Protocol, TcpState};
+use playdead::linux::netlink::sockets::{Protocol, Socket, TcpState};
 use playdead::linux::netns::NetNs;
 use playdead::linux::process::table_owner;
 use playdead::linux::snapshot::Snapshot;
@@ -14,8 +15,8 @@ use testkit::{eventually, tcp};
 
 use super::net::{Net, PORT};
 
-fn find(all: &[Connection], local: SocketAddr, remote: SocketAddr) -> Connection {
-    all.iter().find(|c| c.local == local && c.remote == remote).unwrap_or_else(|| panic!("not in {all:?}")).clone()
+fn find(all: &[Socket], local: SocketAddr, remote: SocketAddr) -> Socket {
+    *all.iter().find(|c| c.local == local && c.remote == remote).unwrap_or_else(|| panic!("not in {all:?}"))
 }
 
 #[test]
@@ -29,14 +30,14 @@ fn a_connection_is_listed_with_what_is_unread_and_whether_it_was_accepted() {
     let seen = |ns| find(&tcp::connections(ns), address, local);
 
     let waiting = seen(&net.peer);
-    assert_eq!((waiting.state, waiting.unread, waiting.accepted), (TcpState::Established, 5, false));
+    assert_eq!((waiting.state, waiting.unread, waiting.is_held()), (TcpState::Established, 5, false));
     assert_eq!(as_killed(&waiting), Some(How::Reset));
 
     let (mut server, _) = wildcard.accept().unwrap();
     assert_eq!(as_killed(&seen(&net.peer)), Some(How::Reset), "five bytes are unread");
     server.read_exact(&mut [0; 5]).unwrap();
     let idle = seen(&net.peer);
-    assert_eq!((idle.unread, idle.accepted, as_killed(&idle)), (0, true, Some(How::Fin)));
+    assert_eq!((idle.unread, idle.is_held(), as_killed(&idle)), (0, true, Some(How::Fin)));
     let other = find(&tcp::connections(&net.client), local, address);
     assert_eq!(other.heard_window, idle.sent_window);
 
@@ -91,7 +92,7 @@ fn the_holder_of_a_netfilter_socket_is_found_by_its_inode_alone() {
     assert_eq!(table_owner(&net.peer, port).unwrap(), None);
     let held = net.peer.run(|| open(SockProtocol::NetlinkNetFilter)).unwrap();
     assert_eq!(getsockname::<NetlinkAddr>(held.as_raw_fd()).unwrap().pid(), port);
-    assert_eq!(table_owner(&net.peer, port).unwrap(), Some(std::process::id()));
+    assert_eq!(table_owner(&net.peer, port).unwrap(), Some(ProcessId::own()));
     assert_eq!(table_owner(&net.client, port).unwrap(), None, "port ids belong to a namespace");
     drop(held);
     assert_eq!(table_owner(&net.peer, port).unwrap(), None);

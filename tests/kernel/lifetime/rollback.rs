@@ -216,7 +216,8 @@ fn open_connections_end_in_a_user_namespace_of_ones_own() {
         let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         (client, listener.accept().unwrap().0, listener)
     };
-    let (mut client, _server, listener) = NetNs::of_pid(inside.id()).unwrap().run(connect).unwrap();
+    let (mut client, _server, listener) =
+        NetNs::of_pid(playdead::id::ProcessId::of_child(&inside)).unwrap().run(connect).unwrap();
     let peer = listener.local_addr().unwrap().to_string();
     let mut command = Command::new("nsenter");
     command.args(["-t", &inside.id().to_string(), "-U", "-n", "--preserve-credentials"]);

@@ -3,7 +3,7 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
-use playdead::linux::netlink::sockets::Connection;
+use playdead::linux::netlink::sockets::Socket;
 use playdead::linux::netns::NetNs;
 use playdead::linux::snapshot::Snapshot;
 
@@ -51,10 +51,10 @@ pub fn wait_until_acknowledged(netns: &NetNs) {
 /// Waits until the servers in a namespace have accepted all their connections.
 #[track_caller]
 pub fn wait_until_accepted(netns: &NetNs) {
-    eventually("every connection is accepted", || connections(netns).iter().all(|socket| socket.accepted));
+    eventually("every connection is accepted", || connections(netns).iter().all(Socket::is_held));
 }
 
 /// The open TCP connections of the namespace right now.
-pub fn connections(netns: &NetNs) -> Vec<Connection> {
-    Snapshot::of(netns).connections().unwrap().to_vec()
+pub fn connections(netns: &NetNs) -> Vec<Socket> {
+    Snapshot::of(netns).connections().unwrap().copied().collect()
 }

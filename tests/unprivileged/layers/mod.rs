@@ -6,9 +6,10 @@ mod paths;
 
 use paths::{Found, Source, blank, sources};
 
-/// Each layer, and those of the others that it may use; `error` and `shell` are for all. `cli` is where all of them meet.
-const LAYERS: [(&str, &[&str]); 22] = [
+/// Each layer, and those of the others that it may use; `error`, `id` and `shell` are for all. `cli` is where all of them meet.
+const LAYERS: [(&str, &[&str]); 23] = [
     ("error", &[]),
+    ("id", &[]),
     ("shell", &[]),
     ("mask", &[]),
     ("fault", &[]),
@@ -92,7 +93,7 @@ fn a_layer_uses_only_the_layers_before_it() {
             let other = path.words.strip_prefix(&["crate".to_owned()]).and_then(<[_]>::first);
             if let Some((other, _)) = LAYERS.iter().find(|(name, _)| other.is_some_and(|other| other == name))
                 && *other != layer
-                && !["error", "shell"].contains(other)
+                && !["error", "id", "shell"].contains(other)
                 && !may_use.contains(other)
             {
                 wrong.push(path.shown(&source, &format!("{layer} does not use {other}")));

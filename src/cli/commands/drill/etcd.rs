@@ -18,6 +18,7 @@ use crate::cli::{child, privileges};
 use crate::drill::{self, DRILL_NAME, Drill, Etcd, Setup};
 use crate::error::{Missing, Usage};
 use crate::fault::ProgramScope;
+use crate::id::ProcessId;
 use crate::inject::NetnsSelector;
 use crate::linux::process::rights::{Capability, Rights};
 use crate::ops::{Credentials, Executor, TargetSelector, Targets};
@@ -98,7 +99,7 @@ fn place_service(drill: &mut Drill, source: Source) -> Result<(), Usage> {
 
     let has_target = !drill.selectors.is_empty();
     match (&drill.command, &drill.request.scope) {
-        (Some(_), None) => drill.request.scope = Some(ProgramScope::Command(std::process::id())),
+        (Some(_), None) => drill.request.scope = Some(ProgramScope::Command(ProcessId::own())),
         (Some(_), Some(ProgramScope::Pid(_) | ProgramScope::Unit(_))) => {
             return Err(Usage("--scope names a service that is already running; remove either it or COMMAND".into()));
         }

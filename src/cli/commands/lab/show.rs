@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::cluster::{Live, Snapshot, View};
+use crate::id::ProcessId;
 use crate::lab::{self, EtcdBinary, EtcdStatus, Node, NodeStatus, Removed};
 use crate::render::{FORMAT, Rendered, table};
 
@@ -72,7 +73,7 @@ pub(super) fn removed(lab: &str, removed: &Removed) -> Rendered {
     Rendered::new(text + "\n", document)
 }
 
-pub(super) fn done(done: &str, nodes: &[(&Node, Option<u32>)]) -> Rendered {
+pub(super) fn done(done: &str, nodes: &[(&Node, Option<ProcessId>)]) -> Rendered {
     let mut text = String::new();
     for (node, pid) in nodes {
         let process = pid.map(|pid| format!(" (etcd, process {pid})")).unwrap_or_default();

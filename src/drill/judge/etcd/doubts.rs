@@ -131,7 +131,7 @@ impl Evidence<'_> {
     fn may_watch_have_survived(&self, etcd: &EtcdHistory) -> bool {
         let mut open = self.sockets.open_connections();
         etcd.plan.demand != Demand::Failover
-            && open.any(|one| one.first_seen <= self.fault.injected && one.last.tcp.is_established)
+            && open.any(|one| one.first_seen <= self.fault.injected && one.last.tcp.is_established())
     }
 }
 

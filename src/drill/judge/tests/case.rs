@@ -7,8 +7,9 @@ use std::time::Duration;
 use crate::drill::judge::{Activity, Assume, Evidence, FaultHistory, Observed, Pace, Trace};
 use crate::drill::spec::{DrillKind, Limits};
 use crate::fault::{Contact, Proto};
+use crate::id::{Inode, ProcessId};
 use crate::inject::{Exchange, FaultEvidence, Flow, PeerConnection, Sample};
-use crate::linux::netlink::sockets::{TcpActivity, TcpTimer};
+use crate::linux::netlink::sockets::{Socket, TcpState, TcpTimer};
 use crate::record::{RoundReport, RoundResult};
 
 pub(super) const END: u64 = 42_000;
@@ -275,7 +276,7 @@ impl Case {
             let outside_scope = self.outside_scope.clone();
             let mut sample = Sample { exchanges, connections, blind_spot, outside_scope, ..Sample::default() };
             if self.bystander == Some(now) {
-                sample.bystanders.push((9, "patroni".into()));
+                sample.bystanders.push((ProcessId(9), "patroni".into()));
             }
             activity.add(ms(now), sample);
         }
@@ -284,29 +285,13 @@ impl Case {
 }
 
 fn state(port: u16, steps: &[(u64, Tcp)], now: u64) -> Option<PeerConnection> {
-    let mut tcp = TcpActivity {
-        local: SocketAddr::from(([10, 0, 0, 9], port)),
-        remote: PEER.parse().unwrap(),
-        inode: port.into(),
-        is_connecting: false,
-        is_established: true,
-        written: 0,
-        acknowledged: 0,
-        received: 0,
-        ms_since_received: 0,
-        bare_acks: 2,
-        has_sent_last: None,
-        segments_sent: 0,
-        segments_received: 0,
-        segment_size: SEGMENT_SIZE,
-        timer: None,
-    };
+    let ends = (SocketAddr::from(([10, 0, 0, 9], port)), PEER.parse().unwrap());
+    let mut tcp = Socket { bare_acks: 2, segment_size: SEGMENT_SIZE, ..Socket::idle(ends, Inode(port.into())) };
     if matches!(steps.first(), Some((at, Tcp::Connect)) if *at > now) {
         return None;
     }
     for (_, step) in steps.iter().filter(|(at, _)| *at <= now) {
-        tcp.is_connecting = matches!(step, Tcp::Connect);
-        tcp.is_established = !tcp.is_connecting;
+        tcp.state = if matches!(step, Tcp::Connect) { TcpState::SynSent } else { TcpState::Established };
         match *step {
             Tcp::Connect => {}
             Tcp::Write => write(&mut tcp, 1),
@@ -333,16 +318,16 @@ fn state(port: u16, steps: &[(u64, Tcp)], now: u64) -> Option<PeerConnection> {
             Tcp::Close => return None,
         }
     }
-    Some(PeerConnection { process: Some((7, "app".into())), tcp })
+    Some(PeerConnection { process: Some((ProcessId(7), "app".into())), tcp })
 }
 
-fn write(tcp: &mut TcpActivity, bytes: u64) {
+fn write(tcp: &mut Socket, bytes: u64) {
     tcp.written += bytes;
     tcp.segments_sent += 1;
     tcp.has_sent_last = Some(true);
 }
 
-fn receive(tcp: &mut TcpActivity, bytes: u32, segments: u32) {
+fn receive(tcp: &mut Socket, bytes: u32, segments: u32) {
     tcp.received += u64::from(bytes);
     tcp.segments_received += segments;
     tcp.acknowledged = tcp.written;

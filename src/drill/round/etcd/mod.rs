@@ -27,6 +27,7 @@ use crate::drill::judge::Pace;
 use crate::drill::spec::{Drill, DrillKind, EtcdPlan, Round, Victims};
 use crate::error;
 use crate::fault::ProgramScope;
+use crate::id::ProcessId;
 use crate::inject::Sockets;
 use crate::linux::process::table::ProcessTable;
 use crate::linux::process::{Stat, cgroup};
@@ -179,7 +180,7 @@ fn start_client(round: &Round, context: &RoundContext, shared: &Shared, etcd: &E
 }
 
 /// The processes of a service that drill has not started.
-fn running_processes(context: &RoundContext, drill: &Drill) -> Result<Vec<u32>> {
+fn running_processes(context: &RoundContext, drill: &Drill) -> Result<Vec<ProcessId>> {
     match (&drill.request.scope, drill.selectors.first()) {
         (Some(ProgramScope::Pid(pid)), _) => Ok(vec![*pid]),
         (Some(ProgramScope::Unit(unit)), _) => cgroup::processes_of(unit),
@@ -191,7 +192,7 @@ fn running_processes(context: &RoundContext, drill: &Drill) -> Result<Vec<u32>> 
     }
 }
 
-fn oldest(pids: &[u32]) -> Option<(u32, Stat)> {
+fn oldest(pids: &[ProcessId]) -> Option<(ProcessId, Stat)> {
     pids.iter().filter_map(|pid| Some((*pid, Stat::of(*pid)?))).min_by_key(|(pid, stat)| (stat.started, *pid))
 }
 

@@ -6,9 +6,10 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::Result;
 
 use crate::fault::Fault;
+use crate::id::Inode;
 use crate::linux::net::tcp_kill::{self, Ending, How};
 use crate::linux::netlink::conntrack::TrackedConnection;
-use crate::linux::netlink::sockets::{Connection, Ends, TcpState};
+use crate::linux::netlink::sockets::{Ends, Socket, TcpState};
 use crate::linux::snapshot::{Snapshot, WantedPeer};
 
 /// Chooses how the peer's connections end.
@@ -22,7 +23,7 @@ pub(super) struct CloseMode {
 
 impl CloseMode {
     /// How the connection of one of the peer's sockets ends. `None` if it has ended already.
-    fn of_socket(self, socket: &Connection) -> Option<How> {
+    fn of_socket(self, socket: &Socket) -> Option<How> {
         let how = match tcp_kill::as_killed(socket)? {
             // After `hung-process`, unacknowledged data is a dropped reply. A process that really hung would not have
             // read the request.
@@ -33,7 +34,7 @@ impl CloseMode {
     }
 
     /// The best guess from the client's socket: its unacknowledged data counts as unread by the peer.
-    fn seen_by_client(self, socket: &Connection) -> How {
+    fn seen_by_client(self, socket: &Socket) -> How {
         self.forced.unwrap_or(if socket.unsent > 0 { How::Reset } else { How::Fin })
     }
 }
@@ -47,8 +48,8 @@ pub(super) fn select(
     snapshot: &Snapshot,
     fault: &Fault,
     mode: CloseMode,
-    peer_sockets: &HashSet<u32>,
-    connections: &[Connection],
+    peer_sockets: &HashSet<Inode>,
+    connections: &[Socket],
 ) -> Result<Vec<Ending>> {
     let mut endings = at_named_ports(fault, mode, connections);
     add_outgoing(&mut endings, fault, mode, peer_sockets, connections);
@@ -60,10 +61,10 @@ fn direct(peer: SocketAddr, client: SocketAddr, how: How) -> Ending {
     Ending { peer, client, how, translated: None }
 }
 
-fn at_named_ports(fault: &Fault, mode: CloseMode, connections: &[Connection]) -> Endings {
+fn at_named_ports(fault: &Fault, mode: CloseMode, connections: &[Socket]) -> Endings {
     let mut endings = Endings::new();
     for socket in connections {
-        let Connection { local, remote, state, .. } = *socket;
+        let Socket { local, remote, state, .. } = *socket;
         // A client in CLOSE-WAIT has already received the peer's FIN.
         let is_open_client = || fault.is_between(remote, local) && state != TcpState::CloseWait;
         if fault.is_between(local, remote) {
@@ -83,11 +84,11 @@ fn add_outgoing(
     endings: &mut Endings,
     fault: &Fault,
     mode: CloseMode,
-    peer_sockets: &HashSet<u32>,
-    connections: &[Connection],
+    peer_sockets: &HashSet<Inode>,
+    connections: &[Socket],
 ) {
     for socket in connections.iter().filter(|socket| peer_sockets.contains(&socket.inode)) {
-        let Connection { local, remote, .. } = *socket;
+        let Socket { local, remote, .. } = *socket;
         let is_affected = fault.includes(remote) && !fault.excepts(local);
         // A process may be connected to itself.
         let is_known = endings.contains_key(&(local, remote)) || endings.contains_key(&(remote, local));
@@ -156,9 +157,9 @@ pub(super) fn correct_by_peer_sockets(
     endings: &mut [Ending],
     snapshot: &Snapshot,
     mode: CloseMode,
-    known: &[Connection],
+    known: &[Socket],
 ) -> Result<usize> {
-    let known: HashSet<_> = known.iter().map(Connection::ends).collect();
+    let known: HashSet<_> = known.iter().map(Socket::ends).collect();
     let mut missing = BTreeMap::<IpAddr, Vec<Ends>>::new();
     for ending in endings.iter().filter(|ending| !known.contains(&peers_ends(ending))) {
         missing.entry(ending.peer.ip()).or_default().push(peers_ends(ending));
@@ -187,20 +188,21 @@ pub(super) fn correct_by_peer_sockets(
 mod tests {
     use super::*;
     use crate::fault::{Kind, Lifetime, OpenConnections};
+    use crate::id::ProcessId;
     use crate::inject::block_inbound;
     use crate::inject::netns::processes::target;
     use crate::linux::snapshot::description::Description;
 
     const KILLED: CloseMode = CloseMode { forced: None, was_hung: false };
-    const SERVER: u32 = 7;
-    const CLIENT: u32 = 8;
+    const SERVER: ProcessId = ProcessId(7);
+    const CLIENT: ProcessId = ProcessId(8);
 
     /// The endings for `dead-process 10.0.0.2:80`, and how many of them are guesses.
     fn endings(host: &Description, mode: CloseMode) -> (Vec<String>, usize) {
         let peers = vec![target([10, 0, 0, 2].into(), 80, "db")];
         let fault = Fault { kind: Kind::DeadProcess(OpenConnections::Fin), ..block_inbound(peers, Lifetime::Open) };
         let snapshot = host.snapshot();
-        let connections = snapshot.connections().unwrap();
+        let connections = snapshot.tcp_sockets().unwrap();
         let peer_sockets = snapshot.processes().sockets_of(&[SERVER]);
         let mut endings = select(&snapshot, &fault, mode, &peer_sockets, connections).unwrap();
         let guessed = correct_by_peer_sockets(&mut endings, &snapshot, mode, connections).unwrap();

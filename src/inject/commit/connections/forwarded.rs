@@ -7,7 +7,7 @@ use anyhow::Result;
 use crate::fault::{Fault, NetnsFacts, is_single};
 use crate::inject::fault_plan::FaultPlan;
 use crate::linux::net::veth::{Hops, Links};
-use crate::linux::netlink::sockets::Connection;
+use crate::linux::netlink::sockets::Socket;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::{Snapshot, WantedPeer};
 
@@ -46,9 +46,9 @@ impl<'a> Forwarded<'a> {
     }
 
     /// The sockets of the fault's connections right now. Adds the hops to their ends.
-    pub(super) fn connections(&self, fault: &Fault, hops: &mut Hops) -> Result<Vec<Connection>> {
+    pub(super) fn connections(&self, fault: &Fault, hops: &mut Hops) -> Result<Vec<Socket>> {
         let Some(links) = &self.links else { return Ok(Vec::new()) };
-        let is_affected = |connection: &Connection| fault.is_about(connection.local, connection.remote);
+        let is_affected = |connection: &Socket| fault.is_about(connection.local, connection.remote);
 
         let mut connections = Vec::new();
         for ns in &self.of_peers {

@@ -15,13 +15,14 @@ use self::endings::{CloseMode, clients_ends, peers_ends};
 use self::forwarded::Forwarded;
 pub(crate) use self::report::Closed;
 use crate::fault::{Connections, Fault, Feature, Kind, OpenConnections, Proto};
+use crate::id::Inode;
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::localhost::LOOPBACK;
 use crate::inject::netns::processes;
 use crate::inject::read::active::ActiveFault;
 use crate::linux::net::tcp_kill::{self, CloseResult, Ending, How};
 use crate::linux::net::veth::Hops;
-use crate::linux::netlink::sockets::{Connection, Ends, TcpState};
+use crate::linux::netlink::sockets::{Ends, Socket, TcpState};
 use crate::linux::snapshot::Snapshot;
 
 /// A kernel replies to a sequence number probe at once, so this only has to cover the round trip on a slow path.
@@ -101,7 +102,7 @@ impl Closer<'_> {
         let FaultPlan { place, fault, facts, .. } = self.plan;
         let snapshot = Snapshot::of(&place.ns);
 
-        let mut connections = snapshot.connections()?.to_vec();
+        let mut connections = snapshot.connections()?.copied().collect::<Vec<_>>();
         let peer_sockets = self.peer_sockets(&snapshot, is_first)?;
         if let Some(forwarded) = &self.forwarded {
             connections.extend(forwarded.connections(fault, &mut self.hops)?);
@@ -135,14 +136,14 @@ impl Closer<'_> {
 
     /// A process still receives on the connections that it has opened. If data arrives just before the reset of its end,
     /// the reset has the wrong sequence number, and the client would never be refused. Returns whether that happened.
-    fn repeat_missed_resets(&self, endings: &[Ending], connections: &[Connection]) -> Result<bool> {
+    fn repeat_missed_resets(&self, endings: &[Ending], connections: &[Socket]) -> Result<bool> {
         let mut missed: Vec<_> =
             endings.iter().filter(|one| self.ended.contains(&(one.peer, one.client))).copied().collect();
         if missed.is_empty() {
             return Ok(false);
         }
         let open = connections.iter().filter(|socket| socket.state == TcpState::Established);
-        let open: HashSet<_> = open.map(Connection::ends).collect();
+        let open: HashSet<_> = open.map(Socket::ends).collect();
         missed.retain(|ending| open.contains(&peers_ends(ending)));
 
         let resets: Vec<_> = missed.into_iter().map(|ending| Ending { how: How::Forget, ..ending }).collect();
@@ -152,25 +153,25 @@ impl Closer<'_> {
 
     /// The inodes of the sockets of the peers' local processes. Finding the processes again takes milliseconds, so the
     /// first round does that only if [`finish_unsent`] needs a socket that is newer than the plan.
-    fn peer_sockets(&self, snapshot: &Snapshot, is_first: bool) -> Result<HashSet<u32>> {
+    fn peer_sockets(&self, snapshot: &Snapshot, is_first: bool) -> Result<HashSet<Inode>> {
         let FaultPlan { fault, facts, peer_sockets: planned, .. } = self.plan;
-        let is_new_with_data = |socket: &Connection| {
+        let is_new_with_data = |socket: &Socket| {
             socket.unsent > 0 && !planned.contains(&socket.inode) && fault.is_between(socket.local, socket.remote)
         };
-        if is_first && !snapshot.connections()?.iter().any(is_new_with_data) {
+        if is_first && !snapshot.connections()?.any(is_new_with_data) {
             return Ok(planned.clone());
         }
         Ok(processes::find(snapshot, &fault.peers, &facts.here)?.sockets)
     }
 
-    fn remove_spared(&self, endings: &mut Vec<Ending>, connections: &[Connection]) {
+    fn remove_spared(&self, endings: &mut Vec<Ending>, connections: &[Socket]) {
         if self.plan.facts.spares_proxy() {
             endings.retain(|ending| !is_redirected(ending));
         }
         if let Some(program) = &self.plan.program {
             let inodes = program.socket_inodes();
             let own = connections.iter().filter(|socket| inodes.contains(&socket.inode));
-            let own: HashSet<_> = own.map(Connection::ends).collect();
+            let own: HashSet<_> = own.map(Socket::ends).collect();
             endings.retain(|ending| own.contains(&clients_ends(ending)));
         }
     }
@@ -182,8 +183,8 @@ impl Closer<'_> {
     }
 
     /// Only the ends of a connection with MPTCP or TCP-MD5 can close it.
-    fn remove_keyed(&mut self, endings: &mut Vec<Ending>, connections: &[Connection]) {
-        let keyed: HashSet<_> = connections.iter().filter(|socket| socket.keyed).map(Connection::ends).collect();
+    fn remove_keyed(&mut self, endings: &mut Vec<Ending>, connections: &[Socket]) {
+        let keyed: HashSet<_> = connections.iter().filter(|socket| socket.keyed).map(Socket::ends).collect();
         let is_keyed =
             |ending: &mut Ending| keyed.contains(&peers_ends(ending)) || keyed.contains(&clients_ends(ending));
         self.closed.keyed += endings.extract_if(.., is_keyed).count();
@@ -198,7 +199,7 @@ fn is_redirected(ending: &Ending) -> bool {
 
 /// Shuts down the peer's own sockets that have unsent data, so that its kernel sends the data and then FIN. Removes
 /// their connections from `endings`, and returns them.
-fn finish_unsent(endings: &mut Vec<Ending>, peer_sockets: &HashSet<u32>, connections: &[Connection]) -> Vec<Ending> {
+fn finish_unsent(endings: &mut Vec<Ending>, peer_sockets: &HashSet<Inode>, connections: &[Socket]) -> Vec<Ending> {
     // Data segments with the tag of forged packets bypass NAT, and these sockets would send theirs with that tag.
     let plain = endings.iter().filter(|ending| ending.how == How::Fin && ending.translated.is_none());
     let plain: HashSet<_> = plain.map(peers_ends).collect();

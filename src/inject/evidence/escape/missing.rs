@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use super::Finding;
 use super::view::{FaultView, Listed, ShareCount};
 use crate::fault::PartitionExtent;
+use crate::id::NetnsId;
 use crate::inject::companion;
 use crate::inject::evidence::verdict::Cause;
 use crate::inject::read::active::ActiveFault;
@@ -36,7 +37,7 @@ fn count_local_shares(Listed { fault, listing, .. }: &Listed) -> Option<ShareCou
     Some(ShareCount { found: namespaces.len(), expected })
 }
 
-fn namespaces_with(fault: &ActiveFault, surveyed: &[Surveyed]) -> HashSet<(u64, u64)> {
+fn namespaces_with(fault: &ActiveFault, surveyed: &[Surveyed]) -> HashSet<NetnsId> {
     let shares = faults_of(surveyed).filter(|(_, other)| other.name == fault.name && other.since() == fault.since());
     shares.filter_map(|(namespace, _)| namespace.place.ns.id().ok()).collect()
 }

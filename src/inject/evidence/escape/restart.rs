@@ -5,6 +5,7 @@ use super::Finding;
 use super::view::{FaultView, LocalView, Nodes};
 use crate::error::NotRunning;
 use crate::fault::{IMPLIED, MatchedCgroups, ProgramScope, ResolvedPeer, ResolvedScope};
+use crate::id::ProcessId;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd};
 use crate::inject::netns::processes;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
@@ -119,7 +120,7 @@ fn find_unmatched_process(ns: &NetNs, peers: &[ResolvedPeer], matched: &MatchedC
     unmatched.find_map(Stat::of).map(|stat| stat.name)
 }
 
-fn is_unmatched(pid: u32, root: &Cgroup, matched: &MatchedCgroups) -> bool {
+fn is_unmatched(pid: ProcessId, root: &Cgroup, matched: &MatchedCgroups) -> bool {
     let Some(cgroup) = cgroup::path_of(pid).and_then(|path| root.descendant(&path)) else { return false };
     // The cgroup of a process that is exiting may be gone.
     cgroup.id().is_some() && !cgroup.ancestors().filter_map(|one| one.id()).any(|id| matched.0.contains(&id))
@@ -148,7 +149,7 @@ fn find_scope_escape(scope: &ResolvedScope) -> Option<Finding> {
     }
 }
 
-fn has_left(pid: u32, cgroup_name: &str) -> bool {
+fn has_left(pid: ProcessId, cgroup_name: &str) -> bool {
     // The injection has already reported the processes of other users.
     may_change(pid)
         && cgroup::path_of(pid).is_some_and(|path| path.iter().all(|part| *part != *cgroup_name))

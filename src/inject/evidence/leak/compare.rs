@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use super::counts::Counts;
 use super::stopped::{End, StoppedTraffic};
-use crate::linux::netlink::sockets::TcpActivity;
+use crate::id::Inode;
+use crate::linux::netlink::sockets::Socket;
 
 /// A CPU can stall between the rules and the socket, and a socket's times have a resolution of up to 10 ms.
 const ARRIVAL_GRACE: Duration = Duration::from_millis(50);
@@ -28,7 +29,7 @@ pub(super) enum Leak {
 /// The data that has passed on one socket.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Transfer {
-    pub(super) inode: u32,
+    pub(super) inode: Inode,
     pub(super) from: SocketAddr,
     pub(super) to: SocketAddr,
     pub(super) bytes: u64,
@@ -69,11 +70,11 @@ pub(super) fn find_leaks(stopped: &StoppedTraffic, before: &Counts, after: &Coun
 }
 
 /// An acknowledged FIN would count as a byte, but [`Counts::sockets`] has no socket that has sent one.
-fn newly_acknowledged(earlier: Option<&TcpActivity>, socket: &TcpActivity) -> u64 {
+fn newly_acknowledged(earlier: Option<&Socket>, socket: &Socket) -> u64 {
     socket.acknowledged.saturating_sub(earlier.map_or(0, |earlier| earlier.written))
 }
 
-fn newly_received(earlier: Option<&TcpActivity>, socket: &TcpActivity, elapsed: Duration) -> u64 {
+fn newly_received(earlier: Option<&Socket>, socket: &Socket, elapsed: Duration) -> u64 {
     let since_last_data = Duration::from_millis(socket.ms_since_received.into());
     if since_last_data + ARRIVAL_GRACE > elapsed {
         return 0;
@@ -91,7 +92,7 @@ impl Leak {
     }
 
     /// `holder` names the process that has the socket with an inode.
-    pub(super) fn describe(&self, holder: &dyn Fn(u32) -> String) -> String {
+    pub(super) fn describe(&self, holder: &dyn Fn(Inode) -> String) -> String {
         match self {
             Self::Sent(Transfer { inode, from, to, bytes }) => {
                 format!("{} delivered {bytes} bytes from {from} to {to} despite the fault", holder(*inode))

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, HashSet};
 
 use anyhow::Result;
 
-use crate::linux::netlink::sockets::{Ends, TcpActivity};
+use crate::linux::netlink::sockets::{Ends, Socket};
 use crate::linux::snapshot::Snapshot;
 
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     /// The TCP sockets that a process holds and can still write to.
-    pub(super) sockets: BTreeMap<Ends, TcpActivity>,
+    pub(super) sockets: BTreeMap<Ends, Socket>,
     /// All TCP sockets, including those that are closing or wait for `accept`.
     pub(super) ends: HashSet<Ends>,
     /// By the index of the device.
@@ -26,8 +26,8 @@ pub(super) struct SentFrames {
 impl Counts {
     /// Reads the sockets, and the frames that these devices have sent.
     pub(super) fn read(snapshot: &Snapshot, devices: &[u32]) -> Result<Self> {
-        let sockets = snapshot.activity()?.iter().map(|socket| ((socket.local, socket.remote), *socket)).collect();
-        let ends = snapshot.all_ends()?.iter().copied().collect();
+        let sockets = snapshot.writable_tcp()?.map(|socket| (socket.ends(), *socket)).collect();
+        let ends = snapshot.tcp_sockets()?.iter().map(Socket::ends).collect();
 
         let mut frames = BTreeMap::new();
         for index in devices {

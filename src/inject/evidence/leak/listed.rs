@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::stopped::End;
 use super::{Baseline, CheckedFault};
 use crate::fault::{Fault, NetnsFacts};
+use crate::id::ProcessId;
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::netns::processes;
 use crate::inject::plan::facts_of_listed;
@@ -23,7 +24,7 @@ pub(crate) struct LeakProbe<'a> {
     namespace: &'a Surveyed,
     fault: Fault,
     facts: NetnsFacts,
-    peer_pids: Vec<u32>,
+    peer_pids: Vec<ProcessId>,
     /// `None` if there is nothing to check.
     baseline: Option<Baseline>,
 }
@@ -65,7 +66,7 @@ impl<'a> LeakProbe<'a> {
 
     fn has_open_connections(&self, baseline: &Baseline) -> Result<bool> {
         let stopped = self.checked().stopped_traffic(&Snapshot::of(&self.namespace.place.ns))?;
-        for socket in baseline.own.sockets.values().filter(|socket| socket.is_established) {
+        for socket in baseline.own.sockets.values().filter(|socket| socket.is_established()) {
             let this_end = End { address: socket.local, inode: Some(socket.inode) };
             let other_end = End { address: socket.remote, inode: None };
             if stopped.includes(this_end, other_end) || stopped.includes(other_end, this_end) {

@@ -23,6 +23,7 @@ pub(crate) use self::listed::LeakProbe;
 use self::stopped::{StoppedTraffic, has_promise, silent_devices};
 pub(in crate::inject) use self::watch::LeakWatch;
 use crate::fault::{Fault, NetnsFacts};
+use crate::id::{Inode, NetnsId, ProcessId};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::plan::linked::linked_peers;
@@ -38,7 +39,7 @@ struct CheckedFault<'a> {
     fault: &'a Fault,
     facts: &'a NetnsFacts,
     /// The peers' local processes at the injection. Empty unless the fault is about processes.
-    peer_pids: &'a [u32],
+    peer_pids: &'a [ProcessId],
     program: Option<&'a Program>,
 }
 
@@ -46,8 +47,8 @@ struct CheckedFault<'a> {
 pub(in crate::inject) struct Baseline {
     taken: Instant,
     own: Counts,
-    /// The counts of each peer behind a router or bridge, by the ID of its namespace. An open namespace would stay alive.
-    linked: Vec<((u64, u64), Counts)>,
+    /// The counts of each peer behind a router or bridge.
+    linked: Vec<(NetnsId, Counts)>,
 }
 
 impl<'a> CheckedFault<'a> {
@@ -122,7 +123,7 @@ impl<'a> CheckedFault<'a> {
 }
 
 /// Names the process that has this socket open.
-fn describe_holder(snapshot: &Snapshot, inode: u32) -> String {
+fn describe_holder(snapshot: &Snapshot, inode: Inode) -> String {
     let inodes = HashSet::from([inode]);
     let holder = snapshot.processes().holders(&inodes).find_map(|pid| Some((pid, Stat::of(pid)?.name)));
     holder.map_or("an unknown process".into(), |(pid, name)| format!("process {pid} ({name:?})"))

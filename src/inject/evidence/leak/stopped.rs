@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::Result;
 
 use crate::fault::{Connections, Fault, Kind, NetnsFacts, Proto, ResolvedPeer};
+use crate::id::{Inode, ProcessId};
 use crate::inject::netns::processes;
 use crate::linux::netlink::route::Address;
 use crate::linux::snapshot::Snapshot;
@@ -16,7 +17,7 @@ use crate::linux::snapshot::Snapshot;
 pub(super) struct End {
     pub(super) address: SocketAddr,
     /// `None` unless a process holds its socket in the observed namespace.
-    pub(super) inode: Option<u32>,
+    pub(super) inode: Option<Inode>,
 }
 
 /// The traffic that a fault promises to stop, as one namespace sees it now.
@@ -30,11 +31,11 @@ pub(super) struct StoppedTraffic<'a> {
     /// Addresses that a partition has blocked, and that are now on this side of it.
     taken_over: HashSet<IpAddr>,
     /// The inodes of the sockets of the peers' processes.
-    peer_sockets: HashSet<u32>,
+    peer_sockets: HashSet<Inode>,
     /// The index of the partitioned process that holds each socket.
-    member_sockets: HashMap<u32, u32>,
+    member_sockets: HashMap<Inode, u32>,
     /// The inodes of the sockets of a scope's program.
-    pub(super) program_sockets: HashSet<u32>,
+    pub(super) program_sockets: HashSet<Inode>,
 }
 
 /// Whether the fault stops all data on connections that can be recognized from their sockets.
@@ -87,7 +88,12 @@ impl<'a> StoppedTraffic<'a> {
     }
 
     /// For the namespace that has the rules. `peer_pids` are the peers' processes at the injection.
-    pub(super) fn here(snapshot: &Snapshot, fault: &'a Fault, facts: &NetnsFacts, peer_pids: &[u32]) -> Result<Self> {
+    pub(super) fn here(
+        snapshot: &Snapshot,
+        fault: &'a Fault,
+        facts: &NetnsFacts,
+        peer_pids: &[ProcessId],
+    ) -> Result<Self> {
         let mut stopped = Self::new(snapshot, fault)?;
 
         for address in snapshot.addresses()? {

@@ -7,13 +7,14 @@ use crate::fault::{
     Code, Connections, DeadDevices, Direction, Fault, Kind, Lifetime, NetnsFacts, OpenConnections, PartitionExtent,
     ResolvedPeer, ResolvedScope,
 };
+use crate::id::ProcessId;
 use crate::inject::block_inbound;
 use crate::inject::netns::processes::target;
-use crate::linux::netlink::sockets::TcpActivity;
+use crate::linux::netlink::sockets::Socket;
 use crate::linux::snapshot::description::{Description, ends};
 
-const SERVER: u32 = 7;
-const CLIENT: u32 = 8;
+const SERVER: ProcessId = ProcessId(7);
+const CLIENT: ProcessId = ProcessId(8);
 const DEAD_PROCESS: Kind = Kind::DeadProcess(OpenConnections::Fin);
 const ELAPSED: Duration = Duration::from_secs(1);
 
@@ -34,29 +35,10 @@ fn fault(kind: Kind, peer: &str) -> Fault {
 /// The counts of a host whose sockets are idle, except for `connection`.
 fn counts(host: &Description, connection: &str, [written, acknowledged, received]: Progress) -> Counts {
     let mut counts = Counts::default();
-    for socket in host.snapshot().held_tcp().unwrap() {
-        let idle = TcpActivity {
-            local: socket.local,
-            remote: socket.remote,
-            inode: socket.inode,
-            is_connecting: false,
-            is_established: true,
-            written: 0,
-            acknowledged: 0,
-            received: 0,
-            ms_since_received: 0,
-            bare_acks: 0,
-            has_sent_last: None,
-            segments_sent: 0,
-            segments_received: 0,
-            segment_size: 1448,
-            timer: None,
-        };
-        let key = (socket.local, socket.remote);
+    for &idle in host.snapshot().tcp_sockets().unwrap() {
+        let key = idle.ends();
         let is_busy = key == ends(connection);
-        counts
-            .sockets
-            .insert(key, if is_busy { TcpActivity { written, acknowledged, received, ..idle } } else { idle });
+        counts.sockets.insert(key, if is_busy { Socket { written, acknowledged, received, ..idle } } else { idle });
         counts.ends.insert(key);
     }
     counts
@@ -70,7 +52,7 @@ fn facts_for(host: &Description, fault: &Fault) -> NetnsFacts {
 
 fn has_leak(host: &Description, fault: &Fault, connection: &str, before: Progress, after: Progress) -> bool {
     let facts = facts_for(host, fault);
-    let pids: &[u32] = if fault.kind.needs_port() && !facts.here.is_empty() { &[SERVER] } else { &[] };
+    let pids: &[ProcessId] = if fault.kind.needs_port() && !facts.here.is_empty() { &[SERVER] } else { &[] };
     let stopped = StoppedTraffic::here(&host.snapshot(), fault, &facts, pids).unwrap();
     let leaks = find_leaks(&stopped, &counts(host, connection, before), &counts(host, connection, after), ELAPSED);
     has_promise(fault, &facts) && !leaks.is_empty()

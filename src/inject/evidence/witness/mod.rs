@@ -1,38 +1,37 @@
 //! Finds the programs that have met a fault. Such a program is a *witness*, and a fault without one is untested.
 //!
-//! The rules record flows, and `judge` weighs them against the sockets at the start and at the end of the fault. Without
-//! evidence, a flow has no witness.
+//! The rules record flows, and `judge` weighs them against the sockets around the fault. Each reading needs the result of
+//! the one before it:
+//!
+//! | Time | Reading | Result |
+//! | --- | --- | --- |
+//! | before the commit | [`BeforeCommit::read`] | [`BeforeCommit`] |
+//! | after the commit, before any connection is closed | [`BeforeCommit::start_search`] | [`WitnessSearch`] |
+//! | while the rules exist | [`WitnessSearch::read_recording`] | [`Recording`] |
+//! | at any later time | [`WitnessSearch::judge`] | [`Witnesses`] |
 
-mod closes;
-mod finished;
+mod before;
 mod judge;
-mod listeners;
-mod live_senders;
 mod name;
-mod pending_acks;
 mod processes;
+mod read;
+mod readers;
 mod recording;
-mod sockets;
-mod start;
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, OnceLock};
+use std::sync::Mutex;
 
 use anyhow::Result;
 
-pub(crate) use self::closes::UnreadCloses;
-use self::judge::Traffic;
-pub(in crate::inject) use self::live_senders::record_live_senders;
+pub(in crate::inject) use self::before::BeforeCommit;
+pub(in crate::inject) use self::judge::{Activity, Recording};
+use self::judge::{Observations, Start};
 pub(crate) use self::name::Witness;
-pub(in crate::inject) use self::pending_acks::wait_for_pending_acks;
-use self::processes::{SocketProcesses, find_processes};
-pub(in crate::inject) use self::recording::Recording;
-use self::sockets::SocketTable;
-pub(in crate::inject) use self::start::Activity;
-use self::start::Start;
+pub(crate) use self::readers::UnreadCloses;
 use crate::fault::{HitCheck, Kind};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
+use crate::linux::netlink::nft::Nft;
 use crate::linux::thread::lock;
 
 /// The result of a search.
@@ -44,44 +43,63 @@ pub(in crate::inject) struct Witnesses {
     pub(super) gap: Option<String>,
 }
 
-/// The search for witnesses of a fault in one namespace.
+/// The search for witnesses of a fault in one namespace. The default finds none.
 #[derive(Default)]
 pub(in crate::inject) struct WitnessSearch {
-    /// Unset if the fault gets no verdict.
-    start: OnceLock<Result<Start, String>>,
+    /// `None` if the fault gets no verdict.
+    start: Option<Result<Start, String>>,
     /// The witnesses that earlier readings have found. Their processes may have exited since.
     found: Mutex<BTreeSet<Witness>>,
 }
 
-impl WitnessSearch {
-    /// Call this right after the commit, before the fault closes any connection.
-    pub(in crate::inject) fn start(&self, plan: &FaultPlan, surroundings: &Surroundings, activity: Activity) {
-        if plan.fault.hit_check != HitCheck::Off {
-            let start = Start::read(plan, surroundings, activity);
-            self.start.get_or_init(|| start.map_err(|error| describe_failure(&error)));
+impl BeforeCommit {
+    /// Reads the sockets with which the committed fault begins.
+    pub(in crate::inject) fn start_search(
+        self,
+        plan: &FaultPlan,
+        surroundings: &Surroundings,
+        activity: Activity,
+    ) -> WitnessSearch {
+        if !plan.has_rules() || plan.fault.hit_check == HitCheck::Off {
+            return WitnessSearch::default();
         }
+        let start = read::start(plan, surroundings, activity, self.live_senders);
+        WitnessSearch { start: Some(start.map_err(|error| describe_failure(&error))), found: Mutex::default() }
     }
+}
 
+impl WitnessSearch {
     /// The witnesses so far, if there are any. Searching again could only add names.
     pub(in crate::inject) fn known(&self) -> Option<Witnesses> {
         let hit_by = lock(&self.found).clone();
         (!hit_by.is_empty()).then(|| Witnesses { hit_by, ..Witnesses::default() })
     }
 
-    /// Adds the evidence that a heal would erase from the sockets.
-    pub(in crate::inject) fn complete(&self, plan: &FaultPlan, recording: &mut Recording) -> Result<()> {
+    /// Reads the evidence that a heal erases, from the plan's tables and those of its `companions`.
+    pub(in crate::inject) fn read_recording<'a>(
+        &self,
+        plan: &FaultPlan,
+        nft: &Nft,
+        companions: impl Iterator<Item = &'a FaultPlan>,
+    ) -> Result<Recording> {
+        let mut recording = Recording::default();
+        recording::add_tables(&mut recording, plan, nft)?;
+        for companion in companions {
+            recording::add_tables(&mut recording, companion, &Nft::open(&companion.place.ns)?)?;
+        }
+
         if plan.fault.kind == Kind::Hush
             && !recording.closes.is_empty()
-            && let Some(Ok(start)) = self.start.get()
+            && let Some(Ok(start)) = &self.start
         {
-            recording.finished = finished::finished_connections(plan, &start.listeners)?;
+            recording.before_heal = read::before_heal(plan, &start.listeners)?;
         }
-        Ok(())
+        Ok(recording)
     }
 
     /// Finds the witnesses. This may read the descriptors of all processes, so a heal removes the rules first.
     pub(in crate::inject) fn judge(&self, plan: &FaultPlan, recording: &Recording) -> Witnesses {
-        let judged = match self.start.get() {
+        let judged = match &self.start {
             None => return Witnesses::default(),
             Some(Ok(start)) => judge_with_sockets(plan, start, recording).map_err(|error| describe_failure(&error)),
             Some(Err(gap)) => Err(gap.clone()),
@@ -103,20 +121,11 @@ fn judge_with_sockets(plan: &FaultPlan, start: &Start, recording: &Recording) ->
     if recording.is_empty() && start.clients.is_empty() {
         return Ok(Witnesses::default());
     }
-    let surroundings = Surroundings::of(plan);
-    let end = SocketTable::read_with_clients(&plan.fault, &surroundings)?;
+    let end = read::end(plan, start, recording)?;
+    let judgement = Observations { fault: &plan.fault, start, recording, end: &end }.judge();
 
-    let mut groups = BTreeSet::new();
-    if recording.new_flows.iter().any(|flow| flow.destination.ip().is_multicast()) {
-        groups = surroundings.target.multicast_groups()?;
-    }
-
-    let mut traffic =
-        Traffic { fault: &plan.fault, start, end: &end, recording, groups, processes: SocketProcesses::new() };
-    traffic.processes = find_processes(surroundings.target.processes(), traffic.inodes(), &plan.peer_pids);
-
-    let mut hit_by = traffic.witnesses();
-    let unread_closes = closes::judge(&traffic, &mut hit_by);
+    let mut hit_by = judgement.witnesses;
+    let unread_closes = UnreadCloses::examine(judgement.readers, &mut hit_by);
     Ok(Witnesses { hit_by, unread_closes, gap: None })
 }
 

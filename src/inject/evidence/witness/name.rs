@@ -4,6 +4,8 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::id::ProcessId;
+
 /// A program that has hit a fault. The fields are part of the session protocol. None is set for a program in the target
 /// whose socket is gone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -11,11 +13,11 @@ pub(crate) struct Witness {
     /// Its host, if its process is unknown.
     address: Option<IpAddr>,
     program: Option<String>,
-    pid: Option<u32>,
+    pid: Option<ProcessId>,
 }
 
 impl Witness {
-    pub(super) fn process(pid: u32, name: &str) -> Self {
+    pub(super) fn process(pid: ProcessId, name: &str) -> Self {
         Self { address: None, program: Some(name.to_owned()), pid: Some(pid) }
     }
 

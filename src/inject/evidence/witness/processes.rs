@@ -1,26 +1,15 @@
 //! Finds the processes that hold sockets. Reading the descriptors of all processes is slow, so the search stops early.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
-use serde::{Deserialize, Serialize};
-
+use super::judge::{SocketProcess, SocketProcesses};
+use crate::id::{Inode, ProcessId};
 use crate::linux::process::Stat;
 use crate::linux::process::table::ProcessTable;
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct SocketProcess {
-    pub(super) pid: u32,
-    pub(super) name: String,
-    /// Whether it is this process or has started it.
-    pub(super) is_caller: bool,
-}
-
-/// By the inode of the socket.
-pub(super) type SocketProcesses = HashMap<u32, SocketProcess>;
-
 /// Searches playdead's callers first, then the `likely` processes, and then the rest. A socket is missing from the
 /// result if it is closed, but also if playdead may not inspect its process.
-pub(super) fn find_processes(table: &ProcessTable, inodes: HashSet<u32>, likely: &[u32]) -> SocketProcesses {
+pub(super) fn find_processes(table: &ProcessTable, inodes: HashSet<Inode>, likely: &[ProcessId]) -> SocketProcesses {
     let mut search = Search { table, missing: inodes, found: SocketProcesses::new() };
     if !search.missing.is_empty() {
         search.among(table.own_ancestors());
@@ -34,12 +23,12 @@ pub(super) fn find_processes(table: &ProcessTable, inodes: HashSet<u32>, likely:
 
 struct Search<'a> {
     table: &'a ProcessTable,
-    missing: HashSet<u32>,
+    missing: HashSet<Inode>,
     found: SocketProcesses,
 }
 
 impl Search<'_> {
-    fn among(&mut self, pids: &[u32]) {
+    fn among(&mut self, pids: &[ProcessId]) {
         for &pid in pids {
             if self.missing.is_empty() {
                 return;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use super::traffic::{Traffic, is_internal};
 use crate::fault::{Note, ResolvedPeer, short_list};
-use crate::linux::netlink::sockets::HeldSocket;
+use crate::linux::netlink::sockets::Socket;
 
 const OWN_CGROUP: &str = "run it in its own cgroup (a service, a container or `systemd-run --scope`); -v shows why \
      playdead could not move it to one";
@@ -51,7 +51,7 @@ pub(super) fn without_guess(traffic: &Traffic) -> Decision {
 }
 
 /// Without the scope of a link-local address, which rules do not match.
-fn remote(socket: &HeldSocket) -> SocketAddr {
+fn remote(socket: &Socket) -> SocketAddr {
     SocketAddr::new(socket.remote.ip(), socket.remote.port())
 }
 

@@ -30,7 +30,7 @@ use crate::fault::{
 };
 use crate::inject::netns::processes::{self, Listener, Processes, implied};
 use crate::inject::read::nftables::Nftables;
-use crate::linux::netlink::sockets::{Connection, Protocol, TcpState};
+use crate::linux::netlink::sockets::{Protocol, Socket, TcpState};
 use crate::linux::snapshot::Snapshot;
 use crate::shell;
 
@@ -119,7 +119,7 @@ impl Step<'_> {
 
     /// Whether the processes have a connection that they have opened, or a UDP socket.
     fn connects_out(&self, processes: &Processes) -> Result<bool> {
-        let traffic = Traffic::classify(self.snapshot.held_tcp()?, processes, self.fault);
+        let traffic = Traffic::classify(self.snapshot.writable_tcp()?, processes, self.fault);
         let unconnected = self.snapshot.listeners(Protocol::Udp)?.iter().map(|socket| socket.inode);
         let mut udp = self.snapshot.connected_udp()?.iter().map(|socket| socket.inode).chain(unconnected);
         Ok(!traffic.opened.is_empty() || udp.any(|inode| processes.sockets.contains(&inode)))
@@ -160,7 +160,7 @@ impl Step<'_> {
         }
         let Some(users) = &processes.users else { return Ok(()) };
 
-        let mut traffic = Traffic::classify(self.snapshot.held_tcp()?, processes, self.fault);
+        let mut traffic = Traffic::classify(self.snapshot.writable_tcp()?, processes, self.fault);
         traffic.others.retain(|socket| users.ids.contains(&socket.uid));
         // The test is likely to use the named ports on other hosts too, but not under a service's account.
         let client_ports = if users.include_caller { named(peers) } else { Vec::new() };
@@ -187,7 +187,7 @@ impl Step<'_> {
         if self.fault.proto == Proto::Udp || processes.sockets.is_empty() {
             return Ok(());
         }
-        for Connection { local, inode, .. } in self.snapshot.connections()? {
+        for Socket { local, inode, .. } in self.snapshot.connections()? {
             let is_served = || processes.serve.iter().any(|served| served.names(local.ip(), local.port()));
             if processes.sockets.contains(inode) && !is_served() {
                 self.fault.peers.push(implied(*local));
@@ -332,7 +332,7 @@ pub(crate) fn unaffected_connections(snapshot: &Snapshot, fault: &Fault) -> Resu
         !ip.is_loopback() && fault.peers.iter().any(|peer| !peer.is_every_host() && peer.net.contains(&ip))
     };
     let mut ports = BTreeSet::new();
-    for Connection { local, remote, state, .. } in snapshot.connections()? {
+    for Socket { local, remote, state, .. } in snapshot.connections()? {
         let is_accepted =
             *state == TcpState::Established && served.contains(&local.port()) && !served.contains(&remote.port());
         if is_accepted && is_peer(remote.ip()) && local.ip() != remote.ip() && !fault.is_between(*remote, *local) {

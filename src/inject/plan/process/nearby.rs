@@ -9,14 +9,14 @@ use super::traffic::is_internal;
 use crate::fault::{NetnsFacts, Ports, ResolvedPeer, is_single};
 use crate::inject::netns::processes::{self, Listener, Processes};
 use crate::linux::netlink::route::is_link_local;
-use crate::linux::netlink::sockets::{Ends, HeldSocket, Protocol, TcpState};
+use crate::linux::netlink::sockets::{Ends, Protocol, Socket, TcpState};
 use crate::linux::snapshot::{Located, Snapshot, WantedPeer};
 
 /// The namespace of some peers.
 pub(super) struct Host {
     pub(super) peers: Vec<ResolvedPeer>,
     pub(super) processes: Processes,
-    pub(super) sockets: Vec<HeldSocket>,
+    pub(super) sockets: Vec<Socket>,
 }
 
 impl Host {
@@ -27,7 +27,7 @@ impl Host {
         if !matches!(processes.listener, Listener::Found | Listener::Exempt) {
             return None;
         }
-        Some(Self { peers, processes, sockets: located.snapshot.held_tcp().ok()?.to_vec() })
+        Some(Self { peers, processes, sockets: located.snapshot.writable_tcp().ok()?.copied().collect::<Vec<_>>() })
     }
 
     fn is_named(&self, port: u16) -> bool {
@@ -56,7 +56,7 @@ impl<'a> Surroundings<'a> {
     pub(super) fn read(snapshot: &'a Snapshot<'a>, facts: &NetnsFacts) -> Result<Self> {
         let listeners = public_listeners(snapshot, |_| true)?;
         let mut addresses: BTreeSet<_> = listeners.iter().map(SocketAddr::ip).collect();
-        addresses.extend(snapshot.connections()?.iter().map(|connection| connection.local.ip()));
+        addresses.extend(snapshot.connections()?.map(|connection| connection.local.ip()));
         Ok(Self { snapshot, listeners, addresses, passes_traffic: facts.passes_traffic() })
     }
 
@@ -71,7 +71,7 @@ impl<'a> Surroundings<'a> {
     }
 
     /// Whether the rules can see this connection of a remote host.
-    pub(super) fn sees(&self, socket: &HeldSocket) -> bool {
+    pub(super) fn sees(&self, socket: &Socket) -> bool {
         !is_internal(socket) && (self.passes_traffic || self.addresses.contains(&socket.remote.ip()))
     }
 

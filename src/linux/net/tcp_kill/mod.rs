@@ -28,7 +28,7 @@ use self::killer::ConnectionKiller;
 pub use self::unsent::finish;
 use self::wire::Wire;
 use super::veth::Hops;
-use crate::linux::netlink::sockets::{Connection, TcpState};
+use crate::linux::netlink::sockets::{Socket, TcpState};
 use crate::linux::netns::NetNs;
 use crate::linux::thread::at_once;
 
@@ -54,13 +54,13 @@ pub enum How {
 ///
 /// The kernel sends RST instead of FIN if there is unread data (RFC 2525, 2.17), or if the connection was never
 /// accepted. `SO_LINGER` with a time of 0 would also cause RST, but other processes cannot see that option.
-pub fn as_killed(connection: &Connection) -> Option<How> {
-    let lost = connection.unread > 0 || !connection.accepted;
+pub fn as_killed(connection: &Socket) -> Option<How> {
+    let lost = connection.unread > 0 || !connection.is_held();
     match connection.state {
         TcpState::Established | TcpState::CloseWait if lost => Some(How::Reset),
         TcpState::Established | TcpState::CloseWait => Some(How::Fin),
-        TcpState::FinWait1 | TcpState::FinWait2 if connection.accepted && connection.unread > 0 => Some(How::Reset),
-        TcpState::FinWait1 | TcpState::FinWait2 | TcpState::SynReceived => None,
+        TcpState::FinWait1 | TcpState::FinWait2 if connection.is_held() && connection.unread > 0 => Some(How::Reset),
+        _ => None,
     }
 }
 
@@ -101,7 +101,7 @@ pub enum CloseResult {
 pub fn end(
     ns: &NetNs,
     endings: &[Ending],
-    connections: &[Connection],
+    connections: &[Socket],
     hops: &Hops,
     timeout: Duration,
 ) -> Result<Vec<(Ending, CloseResult)>> {
@@ -128,7 +128,7 @@ fn ends(peer: SocketAddr, client: SocketAddr) -> Ends {
 }
 
 /// The peer's window field for each connection that has a local socket. The client's view wins if both ends are local.
-fn windows(connections: &[Connection]) -> HashMap<Ends, u16> {
+fn windows(connections: &[Socket]) -> HashMap<Ends, u16> {
     let received = connections.iter().map(|c| (ends(c.remote, c.local), c.heard_window));
     let sent = connections.iter().map(|c| (ends(c.local, c.remote), c.sent_window));
     sent.chain(received).filter(|(_, window)| *window > 0).collect()

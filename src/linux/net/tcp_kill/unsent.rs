@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::net::Shutdown;
 
 use super::wire::send_as_forged;
+use crate::id::Inode;
 use crate::linux::process;
 
 /// Shuts down sockets as if their processes were killed: the kernel sends the pending data and then FIN, all tagged as
 /// forged. Skips sockets that cannot be duplicated, and those with their own mark, on which routing may depend. Returns
 /// the inodes of the others.
-pub fn finish(inodes: &BTreeSet<u32>) -> BTreeSet<u32> {
+pub fn finish(inodes: &BTreeSet<Inode>) -> BTreeSet<Inode> {
     let mut finished = BTreeSet::new();
     for (inode, socket) in process::copies(inodes) {
         let is_unmarked = socket.mark().is_ok_and(|own| own == 0);

@@ -10,6 +10,7 @@ use anyhow::{Result, bail};
 
 pub use self::tree::{Cgroup, is_namespaced, path_of};
 use crate::error::{Missing, Usage};
+use crate::id::ProcessId;
 use crate::linux::process;
 use crate::linux::process::table::ProcessTable;
 
@@ -27,7 +28,7 @@ pub struct Group {
     /// Its directory below `/sys/fs/cgroup`, as nft names it.
     pub path: String,
     /// The processes in it or below it.
-    pub members: Vec<u32>,
+    pub members: Vec<ProcessId>,
     /// Whether it contains no other program.
     pub is_own: bool,
 }
@@ -35,16 +36,16 @@ pub struct Group {
 /// The cgroup that contains all of these processes, directly or, for a systemd unit, in its descendants. `None` if
 /// there is none, if playdead is in it too, or without cgroup v2. `has_sockets` is as for
 /// [`process::are_one_program`].
-pub fn of_processes(pids: &[u32], has_sockets: impl Fn(u32) -> bool) -> Option<Group> {
+pub fn of_processes(pids: &[ProcessId], has_sockets: impl Fn(ProcessId) -> bool) -> Option<Group> {
     let cgroup = common_to(pids)?;
     let members = cgroup.members();
-    (!members.contains(&std::process::id())).then_some(())?;
+    (!members.contains(&ProcessId::own())).then_some(())?;
     let is_own = process::are_one_program(pids, &members, has_sockets);
     Some(Group { id: cgroup.id()?, level: cgroup.level(), path: cgroup.nft_path(), members, is_own })
 }
 
 /// The smallest cgroup that contains all `pids`, if it is a unit or directly holds one of them. It may contain others.
-pub(crate) fn common_to(pids: &[u32]) -> Option<Cgroup> {
+pub(crate) fn common_to(pids: &[ProcessId]) -> Option<Cgroup> {
     let root = Cgroup::root()?;
     let cgroups: Vec<_> = pids.iter().filter_map(|pid| lasting_cgroup(&root, *pid)).collect();
     let contains_all =
@@ -56,15 +57,15 @@ pub(crate) fn common_to(pids: &[u32]) -> Option<Cgroup> {
 }
 
 /// The cgroup of a process, apart from those of scopes. Each of those ends with its fault, and the sockets may be older.
-fn lasting_cgroup(root: &Cgroup, pid: u32) -> Option<Cgroup> {
+fn lasting_cgroup(root: &Cgroup, pid: ProcessId) -> Option<Cgroup> {
     root.descendant(&path_of(pid)?)?.ancestors().find(|cgroup| !scope::is_scope(cgroup))
 }
 
 /// `pids`, followed by their descendants that have stayed in their cgroups. A login or a container has left, and is
 /// another program.
-pub(crate) fn with_descendants_inside(table: &ProcessTable, pids: &[u32]) -> Vec<u32> {
+pub(crate) fn with_descendants_inside(table: &ProcessTable, pids: &[ProcessId]) -> Vec<ProcessId> {
     let root = Cgroup::root();
-    let cgroup_of = |pid: u32| lasting_cgroup(root.as_ref()?, pid);
+    let cgroup_of = |pid: ProcessId| lasting_cgroup(root.as_ref()?, pid);
     let cgroups: Vec<_> = pids.iter().map(|pid| cgroup_of(*pid)).collect();
     table.with_descendants(pids, |pid| !cgroups.contains(&cgroup_of(pid)))
 }
@@ -83,9 +84,9 @@ pub fn of_unit(root: &Cgroup, unit: &str) -> Result<Cgroup> {
 ///
 /// # Errors
 /// The unit does not exist or is not running.
-pub fn processes_of(unit: &str) -> Result<Vec<u32>> {
-    let init = path_of(1).unwrap_or_default();
-    let is_of_unit = |pid: &u32| path_of(*pid).is_some_and(|path| is_in_system_unit(&path, &init, unit));
+pub fn processes_of(unit: &str) -> Result<Vec<ProcessId>> {
+    let init = path_of(ProcessId::INIT).unwrap_or_default();
+    let is_of_unit = |pid: &ProcessId| path_of(*pid).is_some_and(|path| is_in_system_unit(&path, &init, unit));
     let processes: Vec<_> = ProcessTable::default().pids().iter().copied().filter(is_of_unit).collect();
     if processes.is_empty() {
         bail!(Usage(format!("system unit {unit} is not running on this host")));

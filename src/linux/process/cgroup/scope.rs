@@ -15,6 +15,7 @@ use nix::fcntl::{Flock, FlockArg};
 
 use super::{Cgroup, path_of};
 use crate::error::Missing;
+use crate::id::ProcessId;
 use crate::linux::process::caller::may_change;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::{self, socket_tags};
@@ -92,7 +93,7 @@ impl LockedCgroup {
     ///
     /// # Errors
     /// [`Missing`] if the process may not be moved.
-    pub fn add(&self, pid: u32) -> Result<()> {
+    pub fn add(&self, pid: ProcessId) -> Result<()> {
         if path_of(pid).is_some_and(|path| self.cgroup.descendant(&path).is_some()) {
             return Ok(());
         }
@@ -108,7 +109,7 @@ impl LockedCgroup {
         // An enclosing scope may rely on the tags.
         let is_outermost = !parent.ancestors().any(|ancestor| is_scope(&ancestor));
         // Writing 0 would move this process.
-        let mut seen = HashSet::from([0]);
+        let mut seen = HashSet::from([ProcessId::NONE]);
         for _ in 0..MAX_ROUNDS {
             let mut remaining = self.cgroup.processes();
             remaining.retain(|pid| seen.insert(*pid));
@@ -126,7 +127,7 @@ impl LockedCgroup {
     }
 }
 
-fn move_process(pid: u32, to: &Cgroup) -> io::Result<()> {
+fn move_process(pid: ProcessId, to: &Cgroup) -> io::Result<()> {
     if !may_change(pid) {
         return process::Stat::of(pid).map_or(Ok(()), |_| Err(io::Error::other("it belongs to another user")));
     }

@@ -5,6 +5,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use crate::id::ProcessId;
+
 /// Where nft looks up the cgroups in its rules.
 const NFT_ROOT: &str = "/sys/fs/cgroup";
 /// The inode of the initial cgroup namespace (`PROC_CGROUP_INIT_INO`).
@@ -85,20 +87,20 @@ impl Cgroup {
         self.directory.strip_prefix(NFT_ROOT).unwrap_or(&self.directory).display().to_string()
     }
 
-    /// The processes directly in it. One that is outside this PID namespace is listed as 0.
-    pub fn processes(&self) -> Vec<u32> {
+    /// The processes directly in it. One that is outside this PID namespace is listed as [`ProcessId::NONE`].
+    pub fn processes(&self) -> Vec<ProcessId> {
         let list = fs::read_to_string(self.directory.join("cgroup.procs")).unwrap_or_default();
         list.lines().filter_map(|pid| pid.parse().ok()).collect()
     }
 
     /// The [`processes`](Self::processes) in it or below it.
-    pub fn members(&self) -> Vec<u32> {
+    pub fn members(&self) -> Vec<ProcessId> {
         self.descendants().iter().chain([self]).flat_map(Self::processes).collect()
     }
 }
 
 /// The path of the process's cgroup.
-pub fn path_of(pid: u32) -> Option<PathBuf> {
+pub fn path_of(pid: ProcessId) -> Option<PathBuf> {
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
     groups.lines().find_map(|line| line.strip_prefix("0::")).map(PathBuf::from)
 }

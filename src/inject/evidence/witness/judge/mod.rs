@@ -1,32 +1,47 @@
-//! Decides which recorded flows show a program at work. Pure.
+//! Decides which recorded flows show a program at work. Without evidence, a flow has no witness.
+//!
+//! This is a function of plain values. Every condition has a named row in `tests`.
 
-use std::collections::{BTreeSet, HashSet};
+mod closes;
+mod finished;
+mod input;
+mod listeners;
+mod sockets;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
 
-use super::listeners::ServerState;
+pub(super) use self::closes::{Reader, has_read_eof};
+pub(super) use self::finished::BeforeHeal;
+pub(in crate::inject) use self::input::{Activity, Recording};
+pub(super) use self::input::{End, SocketProcess, SocketProcesses, Start};
+pub(super) use self::listeners::Listeners;
+use self::listeners::ServerState;
+use self::sockets::Phase;
+pub(super) use self::sockets::{Flow, SocketTable};
 use super::name::Witness;
-use super::pending_acks::may_owe_ack;
-use super::processes::{SocketProcess, SocketProcesses};
-use super::recording::{Flow, Recording};
-use super::sockets::{Phase, SocketTable};
-use super::start::Start;
-use crate::fault::{Fault, HitCheck, Kind, Ports};
+use crate::fault::{Connections, Fault, HitCheck, Kind, Ports};
+use crate::id::Inode;
 
 /// All that is known about a fault's traffic in one namespace.
-pub(super) struct Traffic<'a> {
+pub(super) struct Observations<'a> {
     pub(super) fault: &'a Fault,
     pub(super) start: &'a Start,
-    pub(super) end: &'a SocketTable,
     pub(super) recording: &'a Recording,
-    /// The multicast groups that programs in the target have joined.
-    pub(super) groups: BTreeSet<IpAddr>,
-    /// The processes of the [`inodes`](Self::inodes) at the end.
-    pub(super) processes: SocketProcesses,
+    pub(super) end: &'a End,
 }
 
-impl Traffic<'_> {
+pub(super) struct Judgement {
+    pub(super) witnesses: BTreeSet<Witness>,
+    /// The programs that are witnesses only if they have noticed the end of a connection.
+    pub(super) readers: Vec<Reader>,
+}
+
+impl Observations<'_> {
     /// The sockets whose processes matter.
-    pub(super) fn inodes(&self) -> HashSet<u32> {
+    pub(super) fn relevant_inodes(&self) -> HashSet<Inode> {
         let mut inodes = HashSet::new();
         for flow in self.recording.flows().chain(self.ended_clients()) {
             if !self.was_closed_before(flow) {
@@ -40,35 +55,56 @@ impl Traffic<'_> {
         inodes
     }
 
-    /// The programs that have connected, sent, been sent data or closed.
-    pub(super) fn witnesses(&self) -> BTreeSet<Witness> {
+    pub(super) fn judge(&self) -> Judgement {
+        let mut witnesses = BTreeSet::new();
+        for flow in self.active_flows().filter(|flow| self.can_be_hit(*flow)) {
+            witnesses.insert(self.witness(self.towards_peer(flow)));
+        }
+        witnesses.extend(self.first_contacts().into_iter().map(|host| self.unnamed(host)));
+
+        let mut readers = BTreeMap::new();
+        for flow in self.ended_clients().into_iter().filter(|flow| self.can_be_hit(*flow)) {
+            if let Some((process, socket)) = self.process(flow).zip(self.start.sockets.get(flow)) {
+                let new_reader = || Reader { process: process.clone(), connections: BTreeMap::new() };
+                readers.entry(process.pid).or_insert_with(new_reader).connections.insert(socket.inode, *socket);
+            } else if self.end.sockets.get(flow).is_some_and(|socket| !socket.has_unread_fin) {
+                witnesses.insert(self.witness(flow));
+            }
+        }
+        Judgement { witnesses, readers: readers.into_values().collect() }
+    }
+
+    /// The flows on which a program has connected, sent, been sent data or closed.
+    fn active_flows(&self) -> impl Iterator<Item = Flow> {
         let recording = self.recording;
         let new_flows = recording.new_flows.iter().filter(|flow| self.is_relevant_new_flow(**flow));
         let data = recording.data.iter().filter(|flow| self.is_new_data(**flow));
         let closes = recording.closes.iter().filter(|flow| self.is_relevant_close(**flow));
         let bare_acks = recording.bare_acks.iter().filter(|flow| self.has_carried_data(**flow));
-
-        let mut witnesses = BTreeSet::new();
-        for &flow in new_flows.chain(data).chain(closes).chain(bare_acks) {
-            if !self.was_closed_before(flow) && !self.is_server_to_itself(flow) {
-                witnesses.insert(self.witness(self.towards_peer(flow)));
-            }
-        }
-        witnesses.extend(self.first_contacts().into_iter().map(|host| self.unnamed(host)));
-        witnesses
+        new_flows.chain(data).chain(closes).chain(bare_acks).copied()
     }
 
     /// The clients' connections that have stopped being open during the fault. `hush` ends none.
-    pub(super) fn ended_clients(&self) -> Vec<Flow> {
+    fn ended_clients(&self) -> Vec<Flow> {
         if self.fault.kind == Kind::Hush {
             return Vec::new();
         }
-        let has_ended = |flow: &Flow| self.end.get(*flow).is_none_or(|socket| socket.phase != Phase::Open);
-        self.start.clients.iter().copied().filter(has_ended).collect()
+        self.start.clients.keys().copied().filter(|flow| self.end.sockets.phase(*flow) != Some(Phase::Open)).collect()
+    }
+
+    fn can_be_hit(&self, flow: Flow) -> bool {
+        !self.was_closed_before(flow) && !self.is_server_to_itself(flow)
+    }
+
+    /// Whether either end had closed the connection. A half-closed one, whose program can still read, counts as open.
+    fn was_closed_before(&self, flow: Flow) -> bool {
+        let phases = [flow, flow.reversed()].map(|end| self.start.sockets.phase(end));
+        let is_half_closed = phases.contains(&Some(Phase::SentFin));
+        phases.contains(&Some(Phase::Closed)) || (phases.contains(&Some(Phase::ReceivedFin)) && !is_half_closed)
     }
 
     /// Whether the server holds both ends. A test or a scope's program that runs its own server is a client too.
-    pub(super) fn is_server_to_itself(&self, flow: Flow) -> bool {
+    fn is_server_to_itself(&self, flow: Flow) -> bool {
         if self.fault.scope.is_some() {
             return false;
         }
@@ -81,30 +117,26 @@ impl Traffic<'_> {
     }
 
     /// The inode of the socket that sends the flow.
-    pub(super) fn inode(&self, flow: Flow) -> Option<u32> {
-        let sockets = [self.start.sockets.get(flow), self.end.get(flow)];
-        sockets.into_iter().flatten().map(|socket| socket.inode).find(|inode| *inode != 0)
+    fn inode(&self, flow: Flow) -> Option<Inode> {
+        let socket = self.start.sockets.in_use(flow).or_else(|| self.end.sockets.in_use(flow))?;
+        Some(socket.inode)
     }
 
-    pub(super) fn process(&self, flow: Flow) -> Option<&SocketProcess> {
+    fn process(&self, flow: Flow) -> Option<&SocketProcess> {
         let inode = self.inode(flow)?;
-        self.processes.get(&inode).or_else(|| self.start.processes.get(&inode))
+        self.end.processes.get(&inode).or_else(|| self.start.processes.get(&inode))
     }
 
     /// The program that sends the flow.
-    pub(super) fn witness(&self, flow: Flow) -> Witness {
+    fn witness(&self, flow: Flow) -> Witness {
         match self.process(flow) {
-            Some(process) => Witness::process(process.pid, &process.name),
+            Some(process) => process.witness(),
             None => self.unnamed(flow.source.ip()),
         }
     }
 
     fn unnamed(&self, host: IpAddr) -> Witness {
-        if self.is_local(host) { Witness::default() } else { Witness::at(host) }
-    }
-
-    fn is_local(&self, host: IpAddr) -> bool {
-        host.is_loopback() || self.start.addresses.contains(&host)
+        if self.start.is_local(host) { Witness::default() } else { Witness::at(host) }
     }
 
     /// The direction of the flow's connection that leads to the peer.
@@ -122,13 +154,6 @@ impl Traffic<'_> {
         self.fault.is_between(source, destination) && !Ports::EPHEMERAL.contains(source.port())
     }
 
-    /// Whether either end had closed the connection. A half-closed one, whose program can still read, counts as open.
-    pub(super) fn was_closed_before(&self, flow: Flow) -> bool {
-        let phases = [flow, flow.reversed()].map(|end| self.start.sockets.get(end).map(|socket| socket.phase));
-        let is_half_closed = phases.contains(&Some(Phase::SentFin));
-        phases.contains(&Some(Phase::Closed)) || (phases.contains(&Some(Phase::ReceivedFin)) && !is_half_closed)
-    }
-
     /// Under `hush`, the new flows are refusals and resets. They count unless the server is known to be running.
     fn is_relevant_new_flow(&self, flow: Flow) -> bool {
         if self.fault.kind == Kind::Hush && self.state_of_sender(flow) == ServerState::Running {
@@ -140,18 +165,19 @@ impl Traffic<'_> {
     fn is_unwanted_multicast(&self, flow: Flow) -> bool {
         let group = flow.destination.ip();
         group.is_multicast()
-            && !self.is_local(flow.source.ip())
+            && !self.start.is_local(flow.source.ip())
             && !self.is_from_peer(flow)
-            && !self.groups.contains(&group)
+            && !self.end.groups.contains(&group)
     }
 
     /// A server repeats its SYN-ACK long after the client has given up.
     fn was_half_open(&self, flow: Flow) -> bool {
-        self.start.sockets.get(flow).is_some_and(|sender| sender.inode == 0)
+        self.start.sockets.get(flow).is_some_and(|sender| !sender.is_held())
     }
 
     fn is_new_data(&self, flow: Flow) -> bool {
-        if self.start.reset_at_once.contains(&flow) {
+        let was_reset_at_once = self.start.live_senders.contains(&flow) && self.start.sockets.get(flow).is_none();
+        if was_reset_at_once {
             return true;
         }
         !self.had_no_socket(flow) && (!self.may_repeat_old_data(flow) || self.has_written(flow))
@@ -167,24 +193,31 @@ impl Traffic<'_> {
 
     /// A live server also closes connections, and `hush` is not about those.
     fn is_from_stopped_server(&self, flow: Flow) -> bool {
-        let client = self.end.get(flow.reversed()).map(|socket| socket.phase);
         match self.state_of_sender(flow) {
             ServerState::Running => false,
-            ServerState::Stopped => !self.recording.finished.contains(&flow),
+            ServerState::Stopped => !self.recording.before_heal.is_finished(flow),
             // The only evidence is a client that is left waiting.
-            ServerState::Unseen => client == Some(Phase::Open),
+            ServerState::Unseen => self.end.sockets.phase(flow.reversed()) == Some(Phase::Open),
         }
     }
 
     fn state_of_sender(&self, flow: Flow) -> ServerState {
-        self.start.listeners.state_at(flow.source, self.fault, &self.processes)
+        self.start.listeners.state_at(flow.source, self.fault, &self.end.processes)
     }
 
     /// Whether an end that playdead could see was gone before the fault. The other end may not have learned of that.
     fn had_no_socket(&self, flow: Flow) -> bool {
-        let is_visible = |host: IpAddr| self.is_local(host) || self.start.linked_addresses.contains(&host);
+        let is_visible = |host: IpAddr| self.start.is_local(host) || self.start.linked_addresses.contains(&host);
         let is_missing = |end: Flow| is_visible(end.source.ip()) && self.start.sockets.get(end).is_none();
-        self.start.records_connects && (is_missing(flow) || is_missing(flow.reversed()))
+        self.records_connects() && (is_missing(flow) || is_missing(flow.reversed()))
+    }
+
+    /// Whether every new connection leaves a trace of its SYN, with the addresses that its socket has.
+    fn records_connects(&self) -> bool {
+        let Fault { kind, direction, connections, .. } = self.fault;
+        let is_blocking = matches!(kind, Kind::DeadHost | Kind::DeadProcess(_) | Kind::Unreachable(_));
+        let blocks_connects = is_blocking && direction.to() && *connections != Connections::Open;
+        blocks_connects && self.start.activity == Activity::Steady && !self.start.is_behind_nat
     }
 
     /// A sender repeats data until it receives the ACK, which the fault may have dropped.
@@ -198,29 +231,26 @@ impl Traffic<'_> {
             return false;
         }
         match sender {
-            Some(sender) => sender.is_unacknowledged,
-            None => self.start.sockets.get(flow.reversed()).is_some_and(may_owe_ack),
+            Some(sender) => sender.unsent > 0,
+            None => !self.start.sockets.time_until_ack_from(flow.reversed()).is_zero(),
         }
     }
 
     fn has_written(&self, flow: Flow) -> bool {
-        let before = self.start.sockets.progress(flow).unwrap_or_default();
-        self.end.progress(flow).is_some_and(|after| after.written > before.written)
+        let before = self.start.sockets.writable(flow).map_or(0, |socket| socket.written);
+        self.end.sockets.writable(flow).is_some_and(|socket| socket.written > before)
     }
 
     /// Whether the flow's ACKs are for data that was sent during the fault.
     fn has_carried_data(&self, flow: Flow) -> bool {
-        let before = self.start.sockets.progress(flow).unwrap_or_default();
-        let after = self.end.progress(flow);
-        after.is_some_and(|after| after.received > before.received) || self.has_written(flow.reversed())
+        let before = self.start.sockets.writable(flow).map_or(0, |socket| socket.received);
+        let has_received = self.end.sockets.writable(flow).is_some_and(|socket| socket.received > before);
+        has_received || self.has_written(flow.reversed())
     }
 
     /// The hosts that got no further than asking for a peer's MAC address. A kernel also asks on behalf of
     /// traffic that is no hit, so a host that may have such traffic does not count.
     fn first_contacts(&self) -> Vec<IpAddr> {
-        if self.recording.neighbour_requests.is_empty() {
-            return Vec::new();
-        }
         let mut known = self.start.sockets.restless_hosts();
         known.extend(self.recording.flows().map(|flow| flow.source.ip()));
         known.extend(&self.recording.health_checks);

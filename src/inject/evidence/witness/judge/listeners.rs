@@ -6,20 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use anyhow::Result;
-
-use super::processes::SocketProcesses;
-use super::recording::Flow;
+use super::input::SocketProcesses;
 use crate::fault::{Fault, ResolvedPeer, is_single};
-use crate::linux::netlink::sockets::{Protocol, Served};
-use crate::linux::snapshot::{Snapshot, WantedPeer};
+use crate::id::{Inode, NetnsId};
+use crate::linux::netlink::sockets::Served;
 
 #[derive(Debug, Default)]
-pub(super) struct Listeners {
-    /// The inodes of the TCP and UDP sockets, by each address of their server.
-    by_address: BTreeMap<SocketAddr, BTreeSet<u32>>,
-    /// The IDs of the servers' namespaces other than the target. An open namespace would stay alive.
-    pub(super) namespaces: BTreeSet<(u64, u64)>,
+pub(crate) struct Listeners {
+    /// The TCP and UDP sockets, by each address of their server.
+    by_address: BTreeMap<SocketAddr, BTreeSet<Inode>>,
+    /// The servers' namespaces other than the target.
+    pub(crate) namespaces: BTreeSet<NetnsId>,
 }
 
 /// What has become of a server during the fault.
@@ -33,35 +30,27 @@ pub(super) enum ServerState {
 }
 
 impl Listeners {
-    /// `clients` are the open connections to the peers, which identify the peers' namespaces.
-    pub(super) fn read(fault: &Fault, target: &Snapshot, clients: &[Flow]) -> Result<Self> {
-        let own_addresses = target.ips()?;
-        let mut wanted = Vec::new();
-        for peer in fault.peers.iter().filter(|peer| peer.is_named() && is_single(&peer.net)) {
-            let address = peer.net.addr();
-            if !address.is_loopback() && !own_addresses.contains(&address) {
-                let flows = clients.iter().filter(|flow| flow.destination.ip() == address);
-                wanted.push(WantedPeer::new(peer.net, flows.map(|flow| (flow.destination, flow.source))));
+    /// Adds those `endpoints` of a namespace that the fault names. `own_addresses` are the namespace's.
+    pub(crate) fn add(&mut self, fault: &Fault, endpoints: &[Served], own_addresses: &[IpAddr]) {
+        for served in endpoints {
+            let port = served.at.port();
+            for peer in fault.peers.iter().filter(|peer| peer.names(served.at.ip(), port)) {
+                let mut addresses = addresses_of_same_name(peer, fault);
+                addresses.retain(|address| own_addresses.contains(address));
+                addresses.push(served.at.ip());
+                for address in addresses {
+                    self.by_address.entry(SocketAddr::new(address, port)).or_default().insert(served.inode);
+                }
             }
         }
-
-        let mut listeners = Self::default();
-        listeners.add_namespace(target, fault)?;
-        for located in target.locate(wanted)? {
-            // The peer's namespace may be disappearing.
-            if listeners.add_namespace(&located.snapshot, fault).is_ok() {
-                listeners.namespaces.insert(located.snapshot.ns()?.id()?);
-            }
-        }
-        Ok(listeners)
     }
 
-    pub(super) fn inodes(&self) -> BTreeSet<u32> {
+    pub(crate) fn inodes(&self) -> BTreeSet<Inode> {
         self.by_address.values().flatten().copied().collect()
     }
 
     /// Drops the sockets whose processes playdead cannot inspect, because they would later seem to be closed.
-    pub(super) fn keep_visible(&mut self, processes: &SocketProcesses) {
+    pub(crate) fn keep_visible(&mut self, processes: &SocketProcesses) {
         for inodes in self.by_address.values_mut() {
             inodes.retain(|inode| processes.contains_key(inode));
         }
@@ -82,7 +71,7 @@ impl Listeners {
 
     /// A related port or an outgoing connection does not identify one server. Neither does an ICMP error, whose
     /// recorded port is its type and code.
-    fn inodes_behind(&self, source: SocketAddr, fault: &Fault) -> BTreeSet<u32> {
+    fn inodes_behind(&self, source: SocketAddr, fault: &Fault) -> BTreeSet<Inode> {
         let is_at_source = |peer: &&ResolvedPeer| peer.is_named() && peer.net.contains(&source.ip());
         let named: Vec<_> = fault.peers.iter().filter(is_at_source).collect();
         if named.is_empty() {
@@ -93,23 +82,6 @@ impl Listeners {
         }
         let at_address = self.by_address.iter().filter(|(at, _)| at.ip() == source.ip());
         at_address.flat_map(|(_, inodes)| inodes).copied().collect()
-    }
-
-    fn add_namespace(&mut self, namespace: &Snapshot, fault: &Fault) -> Result<()> {
-        let own_addresses = namespace.ips()?;
-        let has_peers_port = |listener: &Served| fault.peers.iter().any(|peer| peer.includes_port(listener.at.port()));
-        for served in namespace.endpoints(&Protocol::ALL, has_peers_port)? {
-            let port = served.at.port();
-            for peer in fault.peers.iter().filter(|peer| peer.names(served.at.ip(), port)) {
-                let mut addresses = addresses_of_same_name(peer, fault);
-                addresses.retain(|address| own_addresses.contains(address));
-                addresses.push(served.at.ip());
-                for address in addresses {
-                    self.by_address.entry(SocketAddr::new(address, port)).or_default().insert(served.inode);
-                }
-            }
-        }
-        Ok(())
     }
 }
 

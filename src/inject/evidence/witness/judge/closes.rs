@@ -1,0 +1,92 @@
+//! A connection that a fault has ended is a hit only once its program has noticed, which may happen after the heal.
+//!
+//! Reading the FIN or the error, or writing, always shows that. So does closing the socket during the fault. After the
+//! heal, a close may be a test's clean-up, so it counts only together with a new connection.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+use super::input::SocketProcess;
+use super::sockets::Flow;
+use crate::fault::HEALTH_CHECK_PORTS;
+use crate::id::Inode;
+use crate::linux::net::ended_socket::EndedSocket;
+use crate::linux::netlink::sockets::{Socket, TcpState};
+
+/// A process whose connections the fault has ended.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Reader {
+    pub(crate) process: SocketProcess,
+    /// Their sockets at the start of the fault.
+    pub(crate) connections: BTreeMap<Inode, Socket>,
+}
+
+/// For an ended connection that the kernel still lists.
+pub(crate) fn has_read_eof(socket: &Socket) -> bool {
+    socket.state == TcpState::CloseWait && !socket.has_unread_fin
+}
+
+impl Reader {
+    /// `held` are the sockets that the process has now.
+    pub(crate) fn has_closed_any(&self, held: &HashSet<Inode>) -> bool {
+        self.connections.keys().any(|inode| !held.contains(inode))
+    }
+
+    /// Whether it has read from or written to a connection that was reset or has timed out.
+    pub(crate) fn has_used(&self, inode: Inode, now: &EndedSocket) -> bool {
+        let at_start = &self.connections[&inode];
+        // A reset can follow the FIN, and its error then stays although the program has read EOF.
+        let has_read_fin = now.received > at_start.received && !now.has_unread;
+        !now.has_error || has_read_fin || now.written > at_start.written
+    }
+
+    /// Identifies the connections with its servers among the `recent` sockets of its namespace. Addresses would not do
+    /// that, because a new connection can reuse those of one in TIME-WAIT.
+    pub(crate) fn cookies(&self, recent: &[Socket]) -> BTreeSet<u64> {
+        self.with_servers(recent).values().map(|socket| socket.cookie).collect()
+    }
+
+    /// Whether one of the `recent` sockets is newer than the `old` [`cookies`](Self::cookies), and may show a
+    /// connection of this process.
+    pub(crate) fn may_have_new_connection(
+        &self,
+        recent: &[Socket],
+        held: &HashSet<Inode>,
+        old: &BTreeSet<u64>,
+    ) -> bool {
+        let servers = self.servers();
+        let sockets = self.with_servers(recent);
+        for (flow, socket) in &sockets {
+            let may_be_own = if servers.contains(&flow.destination) {
+                !socket.is_held() || held.contains(&socket.inode)
+            } else {
+                // Only the end that closes first stays in TIME-WAIT, so the server's socket may be all that is left.
+                !sockets.contains_key(&flow.reversed())
+            };
+            if may_be_own && !old.contains(&socket.cookie) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Selects both ends of the connections with its servers.
+    fn with_servers<'a>(&self, sockets: &'a [Socket]) -> HashMap<Flow, &'a Socket> {
+        let servers = self.servers();
+        let mut selected = HashMap::new();
+        for socket in sockets {
+            let flow = Flow::sent_by(socket);
+            let from_client = if servers.contains(&flow.destination) { flow } else { flow.reversed() };
+            if servers.contains(&from_client.destination) && !HEALTH_CHECK_PORTS.contains(&from_client.source.port()) {
+                selected.insert(flow, socket);
+            }
+        }
+        selected
+    }
+
+    fn servers(&self) -> BTreeSet<SocketAddr> {
+        self.connections.values().map(|socket| Flow::sent_by(socket).destination).collect()
+    }
+}

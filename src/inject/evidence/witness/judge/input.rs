@@ -1,0 +1,101 @@
+//! What the judge knows about a fault in one namespace.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use super::finished::BeforeHeal;
+use super::listeners::Listeners;
+use super::sockets::{Flow, SocketTable};
+use crate::id::{Inode, ProcessId};
+use crate::inject::evidence::witness::name::Witness;
+
+/// Whether a fault is active for the whole time.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Activity {
+    #[default]
+    Steady,
+    Flapping,
+}
+
+/// The state right after the commit, by which the judge recognizes leftovers from before the fault.
+#[derive(Debug, Default)]
+pub(crate) struct Start {
+    pub(crate) activity: Activity,
+    /// Whether the rules may see other addresses than the sockets have.
+    pub(crate) is_behind_nat: bool,
+    /// The open sockets that had nothing to repeat before the commit. A fault can reset a busy connection before
+    /// [`sockets`](Self::sockets) are listed, and only this tells it from one that was gone before the fault.
+    pub(crate) live_senders: HashSet<Flow>,
+    pub(crate) sockets: SocketTable,
+    /// The open connections of programs to the peers, from the program's end.
+    pub(crate) clients: BTreeMap<Flow, Inode>,
+    /// The target's addresses.
+    pub(crate) addresses: HashSet<IpAddr>,
+    /// The addresses of the linked peers.
+    pub(crate) linked_addresses: HashSet<IpAddr>,
+    /// The sockets of the peers' local processes, unless one of them has started playdead.
+    pub(crate) server_sockets: HashSet<Inode>,
+    /// Only for `hush`.
+    pub(crate) listeners: Listeners,
+    /// The processes of the listeners, and of the clients if hits are required. Only for these does it mean anything
+    /// that a socket can no longer be found.
+    pub(crate) processes: SocketProcesses,
+}
+
+impl Start {
+    pub(crate) fn is_local(&self, host: IpAddr) -> bool {
+        host.is_loopback() || self.addresses.contains(&host)
+    }
+}
+
+/// The flows and hosts of each [`Recorded`](crate::nft::Recorded).
+#[derive(Debug, Default)]
+pub(crate) struct Recording {
+    pub(crate) new_flows: BTreeSet<Flow>,
+    pub(crate) data: BTreeSet<Flow>,
+    pub(crate) closes: BTreeSet<Flow>,
+    pub(crate) bare_acks: BTreeSet<Flow>,
+    pub(crate) neighbour_requests: BTreeSet<IpAddr>,
+    pub(crate) health_checks: BTreeSet<IpAddr>,
+    /// Only for `hush`.
+    pub(crate) before_heal: BeforeHeal,
+}
+
+impl Recording {
+    pub(super) fn flows(&self) -> impl Iterator<Item = Flow> {
+        self.new_flows.iter().chain(&self.data).chain(&self.closes).chain(&self.bare_acks).copied()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.flows().next().is_none() && self.neighbour_requests.is_empty()
+    }
+}
+
+/// The state when the fault is judged.
+#[derive(Debug, Default)]
+pub(crate) struct End {
+    pub(crate) sockets: SocketTable,
+    /// The multicast groups that programs in the target have joined.
+    pub(crate) groups: BTreeSet<IpAddr>,
+    /// The processes of the [relevant sockets](super::Observations::relevant_inodes).
+    pub(crate) processes: SocketProcesses,
+}
+
+/// A process that holds a socket.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SocketProcess {
+    pub(crate) pid: ProcessId,
+    pub(crate) name: String,
+    /// Whether it is this process or has started it.
+    pub(crate) is_caller: bool,
+}
+
+impl SocketProcess {
+    pub(crate) fn witness(&self) -> Witness {
+        Witness::process(self.pid, &self.name)
+    }
+}
+
+pub(crate) type SocketProcesses = HashMap<Inode, SocketProcess>;

@@ -1,0 +1,90 @@
+//! Under `hush`, only what a stopped server's host sends is a hit.
+
+use super::case::{Case, FROM_SERVER, Holder, client, in_state, orphan, server};
+use super::{NONE, check, on_client};
+use crate::fault::Kind;
+use crate::inject::netns::processes::implied;
+use crate::linux::netlink::sockets::Socket;
+use crate::linux::netlink::sockets::TcpState::{Closing, FinWait1, FinWait2, LastAck};
+
+const AT: &str = "10.0.0.2:80";
+
+fn hush() -> Case {
+    on_client(Kind::Hush)
+}
+
+#[test]
+fn a_refusal_or_reset_is_a_hit_unless_the_server_is_running() {
+    check([
+        ("a stopped server", hush().stopped(Holder::Server, AT).new_flow(FROM_SERVER), "local"),
+        ("a running server has forgotten a connection", hush().running(Holder::Server, AT).new_flow(FROM_SERVER), NONE),
+        (
+            "one of its two sockets is closed",
+            hush().running(Holder::Server, AT).stopped(Holder::Test, AT).new_flow(FROM_SERVER),
+            "local",
+        ),
+        ("another kind of fault", on_client(Kind::DeadHost).running(Holder::Server, AT).new_flow(FROM_SERVER), "local"),
+        // Documented limits.
+        ("a server that is not visible", hush().new_flow(FROM_SERVER), "local"),
+        ("another process keeps the listening socket", hush().running(Holder::Test, AT).new_flow(FROM_SERVER), NONE),
+    ]);
+}
+
+#[test]
+fn a_packet_belongs_to_the_server_at_its_source() {
+    let two_servers = || {
+        let case = Case::new("10.0.0.1", Kind::Hush, "10.0.0.2:80,10.0.0.3:81");
+        case.running(Holder::Server, AT).stopped(Holder::Server, "10.0.0.3:81")
+    };
+    let two_ports = || {
+        let case = Case::new("10.0.0.1", Kind::Hush, "10.0.0.2:80,10.0.0.2:81");
+        case.running(Holder::Server, AT).stopped(Holder::Server, "10.0.0.2:81")
+    };
+    let loopback = |own: &str, peers: &str| {
+        Case::new(own, Kind::Hush, peers).running(Holder::Server, "127.0.0.1:80").new_flow("[::1]:80>[::1]:40000")
+    };
+    let localhost = "127.0.0.1:80,[::1]:80";
+    let related = || hush().peer(implied("10.0.0.4:90".parse().unwrap()));
+    let from_related = "10.0.0.4:90>10.0.0.1:40000";
+    check([
+        ("the running one of two servers", two_servers().new_flow(FROM_SERVER), NONE),
+        ("the stopped one", two_servers().new_flow("10.0.0.3:81>10.0.0.1:40000"), "local"),
+        ("the running one of two ports", two_ports().new_flow(FROM_SERVER), NONE),
+        ("an ICMP error from the running server's host", two_servers().new_flow("10.0.0.2:771>10.0.0.1:0"), NONE),
+        ("an ICMP error from a host with a stopped server", two_ports().new_flow("10.0.0.2:771>10.0.0.1:0"), "local"),
+        ("a related port of a running server", related().running(Holder::Server, AT).new_flow(from_related), NONE),
+        ("a related port of a stopped server", related().stopped(Holder::Server, AT).new_flow(from_related), "local"),
+        ("an address of its name that it has not bound", loopback("127.0.0.1 ::1", localhost).by_name(), NONE),
+        ("an address of its name on another host", loopback("127.0.0.1", localhost).by_name(), "local"),
+        ("an address that was named separately", loopback("127.0.0.1 ::1", localhost), "local"),
+        (
+            "an address of another name",
+            loopback("127.0.0.1 ::1", localhost)
+                .by_name()
+                .with(|case| case.fault.peers[1].label = Some("other".into())),
+            "local",
+        ),
+    ]);
+}
+
+#[test]
+fn a_fin_is_a_hit_if_a_client_has_waited_for_it() {
+    let stopped = || hush().stopped(Holder::Server, AT).close(FROM_SERVER);
+    let closing = |unsent, ms_from_data_to_ack| Socket { unsent, ms_from_data_to_ack, ..orphan(Closing, server()) };
+    let half_closed = [orphan(LastAck, server()), in_state(FinWait2, client())];
+    check([
+        ("a stopped server", stopped().throughout(client()).before_heal(&[orphan(FinWait1, server())]), "client"),
+        ("a running server", hush().running(Holder::Server, AT).throughout(client()).close(FROM_SERVER), NONE),
+        ("the client has closed first", stopped().before_heal(&[orphan(LastAck, server())]), NONE),
+        ("the client has closed right after the reply", stopped().before_heal(&[closing(1, 50)]), NONE),
+        ("the client has given up", stopped().before_heal(&[closing(1, 51)]), "local"),
+        ("the client has not received everything", stopped().before_heal(&[closing(2, 0)]), "local"),
+        ("the client has only shut down its sending side", stopped().before_heal(&half_closed), "local"),
+        ("the client has closed its own connection", hush().stopped(Holder::Server, AT).before(client()), NONE),
+        // Documented limits.
+        ("the socket that shows a completed request is gone", stopped(), "local"),
+        ("the server is not visible, and the client waits", hush().throughout(client()).close(FROM_SERVER), "client"),
+        ("the server is not visible, and the client has closed", hush().before(client()).close(FROM_SERVER), NONE),
+        ("the server cannot be inspected", hush().running(Holder::Hidden, AT).close(FROM_SERVER), NONE),
+    ]);
+}

@@ -1,0 +1,97 @@
+//! Which sockets the judge asks for, and what it derives from them before the commit.
+
+use super::case::{Holder, TO_SERVER, client, fault, flow, in_state, ip, orphan, server, socket};
+use crate::fault::{Connections, Fault, Kind, Proto};
+use crate::inject::evidence::witness::judge::{Flow, SocketTable};
+use crate::linux::netlink::sockets::Socket;
+use crate::linux::netlink::sockets::TcpState::{CloseWait, FinWait1, LastAck, SynReceived, SynSent};
+
+fn dead_server() -> Fault {
+    fault(Kind::DeadHost, "10.0.0.2:80")
+}
+
+fn health_check() -> Socket {
+    socket(Holder::Test, "10.0.0.1:62500>10.0.0.2:80")
+}
+
+fn accepted_health_check() -> Socket {
+    socket(Holder::Server, "10.0.0.2:80>10.0.0.1:62500")
+}
+
+fn unrelated() -> Socket {
+    socket(Holder::Client, "10.0.0.1:40000>10.0.0.3:80")
+}
+
+#[test]
+fn a_flow_has_no_zone() {
+    let link_local = socket(Holder::Client, "[fe80::1%2]:40000>[fe80::2%2]:80");
+    assert_eq!(Flow::sent_by(&link_local), flow("[fe80::1]:40000>[fe80::2]:80"));
+}
+
+#[test]
+fn a_client_is_a_program_with_an_open_connection_to_the_peer() {
+    for (name, socket, fault, expected) in [
+        ("established", client(), dead_server(), true),
+        ("connecting", in_state(SynSent, client()), dead_server(), true),
+        ("closed by the server", in_state(CloseWait, client()), dead_server(), false),
+        ("not accepted", orphan(SynReceived, client()), dead_server(), false),
+        ("the peer's own end", server(), dead_server(), false),
+        ("a health check", health_check(), dead_server(), false),
+        ("a fault for UDP", client(), Fault { proto: Proto::Udp, ..dead_server() }, false),
+        ("a fault for new connections", client(), Fault { connections: Connections::New, ..dead_server() }, false),
+    ] {
+        assert_eq!(SocketTable::of(&[socket]).clients(&fault).len(), usize::from(expected), "{name}");
+    }
+}
+
+#[test]
+fn a_live_sender_is_open_and_has_nothing_to_repeat() {
+    assert_eq!(SocketTable::of(&[client()]).live_senders(), [flow(TO_SERVER)].into());
+    let others = [Socket { is_retransmitting: true, ..client() }, orphan(FinWait1, server())];
+    assert_eq!(SocketTable::of(&others).live_senders(), [].into());
+}
+
+#[test]
+fn the_other_ends_of_the_peers_open_connections_are_searched_for() {
+    let missing = SocketTable::of(&[server()]).missing_clients(&dead_server());
+    assert_eq!(missing, [(ip("10.0.0.1"), vec![client().ends()])].into());
+    for (name, sockets) in [
+        ("both ends are known", vec![server(), client()]),
+        ("a client", vec![client()]),
+        ("a closed connection", vec![orphan(FinWait1, server())]),
+        ("a health check", vec![accepted_health_check()]),
+    ] {
+        assert!(SocketTable::of(&sockets).missing_clients(&dead_server()).is_empty(), "{name}");
+    }
+}
+
+#[test]
+fn another_namespace_adds_only_what_the_target_lacks() {
+    let on_loopback = socket(Holder::Client, "127.0.0.1:40000>127.0.0.1:80");
+    let mut table = SocketTable::of(&[server()]);
+    table.add_linked(&[on_loopback, in_state(LastAck, server())]);
+    table.add_other_ends(&[client(), unrelated()]);
+    for (socket, is_kept) in [(server(), true), (client(), true), (on_loopback, false), (unrelated(), false)] {
+        assert_eq!(table.get(Flow::sent_by(&socket)) == Some(&socket), is_kept, "{socket:?}");
+    }
+}
+
+#[test]
+fn the_commit_waits_until_a_delayed_ack_has_been_sent() {
+    let unacknowledged = |socket| Socket { unsent: 1, ..socket };
+    let has_received = |socket| Socket { received: 1, ms_since_received: 20, ..socket };
+    for (name, sockets, expected_ms) in [
+        ("an idle connection", vec![client()], 0),
+        ("unacknowledged data", vec![unacknowledged(client())], 50),
+        ("an unacknowledged FIN", vec![unacknowledged(orphan(FinWait1, client()))], 0),
+        ("the same, before a program closes the socket", vec![unacknowledged(in_state(LastAck, client()))], 0),
+        ("data for a connection that is not accepted", vec![unacknowledged(orphan(SynReceived, server()))], 0),
+        ("data from a sender that is not visible", vec![has_received(client())], 30),
+        ("data that its sender has an ACK for", vec![has_received(client()), server()], 0),
+        ("another connection", vec![unacknowledged(unrelated())], 0),
+        ("a health check", vec![unacknowledged(health_check()), unacknowledged(accepted_health_check())], 0),
+    ] {
+        let time = SocketTable::of(&sockets).time_until_acknowledged(&dead_server());
+        assert_eq!(time.as_millis(), expected_ms, "{name}");
+    }
+}

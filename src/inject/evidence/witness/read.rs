@@ -1,0 +1,140 @@
+//! Reads the judge's input from the kernel. Whether something is a hit is decided only in `judge`.
+
+use std::collections::{BTreeSet, HashSet};
+
+use anyhow::Result;
+
+use super::judge::{Activity, BeforeHeal, End, Flow, Listeners, Observations, Recording, SocketTable, Start};
+use super::processes::find_processes;
+use crate::fault::{Fault, HitCheck, Kind, is_single};
+use crate::inject::evidence::surroundings::Surroundings;
+use crate::inject::fault_plan::FaultPlan;
+use crate::linux::namespaces;
+use crate::linux::netlink::sockets::{Protocol, Served};
+use crate::linux::netns::NetNs;
+use crate::linux::snapshot::{Snapshot, WantedPeer};
+
+/// The sockets of the target and its linked peers.
+pub(super) fn sockets(surroundings: &Surroundings) -> Result<SocketTable> {
+    let mut table = SocketTable::of(surroundings.target.tcp_sockets()?);
+    for peer in surroundings.linked_peers()? {
+        // Any namespace but the target may be disappearing.
+        table.add_linked(peer.tcp_sockets().unwrap_or_default());
+    }
+    Ok(table)
+}
+
+/// Also reads the other ends of the peers' sockets. A test's client is usually in playdead's own namespace. Searching
+/// the others takes milliseconds each, which is worth it only if hits are required.
+fn sockets_with_clients(fault: &Fault, surroundings: &Surroundings) -> Result<SocketTable> {
+    let mut table = sockets(surroundings)?;
+    if !table.missing_clients(fault).is_empty() {
+        table.add_other_ends(Snapshot::of(&NetNs::current()?).tcp_sockets().unwrap_or_default());
+    }
+
+    if fault.hit_check == HitCheck::Required {
+        let missing = table.missing_clients(fault).into_iter();
+        let wanted = missing.map(|(host, ends)| WantedPeer::new(host.into(), ends)).collect();
+        for located in surroundings.target.locate(wanted)? {
+            table.add_other_ends(located.snapshot.tcp_sockets().unwrap_or_default());
+        }
+    }
+    Ok(table)
+}
+
+pub(super) fn start(
+    plan: &FaultPlan,
+    surroundings: &Surroundings,
+    activity: Activity,
+    live_senders: HashSet<Flow>,
+) -> Result<Start> {
+    let fault = &plan.fault;
+    let target = &surroundings.target;
+    let sockets = sockets_with_clients(fault, surroundings)?;
+    let mut start = Start {
+        activity,
+        is_behind_nat: plan.facts.translates,
+        live_senders,
+        clients: sockets.clients(fault),
+        sockets,
+        addresses: target.ips()?.into_iter().collect(),
+        ..Start::default()
+    };
+    for peer in surroundings.linked_peers()? {
+        start.linked_addresses.extend(peer.ips().unwrap_or_default());
+    }
+
+    if !start.clients.is_empty()
+        && let Some(program) = &plan.program
+    {
+        let inodes = program.socket_inodes();
+        start.clients.retain(|_, inode| inodes.contains(inode));
+    }
+    if !plan.peer_pids.iter().any(|pid| target.processes().own_ancestors().contains(pid)) {
+        start.server_sockets.clone_from(&plan.peer_sockets);
+    }
+    if fault.kind == Kind::Hush {
+        start.listeners = listeners(fault, target, &start)?;
+    }
+
+    let mut inodes: HashSet<_> = start.listeners.inodes().into_iter().collect();
+    if fault.hit_check == HitCheck::Required {
+        inodes.extend(start.clients.values());
+    }
+    start.processes = find_processes(target.processes(), inodes, &plan.peer_pids);
+    start.listeners.keep_visible(&start.processes);
+    Ok(start)
+}
+
+/// The clients' connections identify the namespaces of the peers.
+fn listeners(fault: &Fault, target: &Snapshot, start: &Start) -> Result<Listeners> {
+    let mut wanted = Vec::new();
+    for peer in fault.peers.iter().filter(|peer| peer.is_named() && is_single(&peer.net)) {
+        let address = peer.net.addr();
+        if !start.is_local(address) {
+            let flows = start.clients.keys().filter(|flow| flow.destination.ip() == address);
+            wanted.push(WantedPeer::new(peer.net, flows.map(|flow| (flow.destination, flow.source))));
+        }
+    }
+
+    let mut listeners = Listeners::default();
+    add_listeners(&mut listeners, fault, target)?;
+    for located in target.locate(wanted)? {
+        if add_listeners(&mut listeners, fault, &located.snapshot).is_ok() {
+            listeners.namespaces.insert(located.snapshot.ns()?.id()?);
+        }
+    }
+    Ok(listeners)
+}
+
+fn add_listeners(listeners: &mut Listeners, fault: &Fault, namespace: &Snapshot) -> Result<()> {
+    let has_peers_port = |listener: &Served| fault.peers.iter().any(|peer| peer.includes_port(listener.at.port()));
+    listeners.add(fault, &namespace.endpoints(&Protocol::ALL, has_peers_port)?, &namespace.ips()?);
+    Ok(())
+}
+
+pub(super) fn before_heal(plan: &FaultPlan, listeners: &Listeners) -> Result<BeforeHeal> {
+    let surroundings = Surroundings::of(plan);
+    let mut servers = surroundings.target.tcp_sockets()?.to_vec();
+    for id in &listeners.namespaces {
+        // The namespace may have ended with its server.
+        if let Ok(ns) = namespaces::with_id(*id) {
+            servers.extend(Snapshot::of(&ns).tcp_sockets().unwrap_or_default());
+        }
+    }
+    Ok(BeforeHeal::new(&servers, sockets_with_clients(&plan.fault, &surroundings)?))
+}
+
+pub(super) fn end(plan: &FaultPlan, start: &Start, recording: &Recording) -> Result<End> {
+    let surroundings = Surroundings::of(plan);
+    let mut groups = BTreeSet::new();
+    let sockets = sockets_with_clients(&plan.fault, &surroundings)?;
+    if recording.new_flows.iter().any(|flow| flow.destination.ip().is_multicast()) {
+        groups = surroundings.target.multicast_groups()?;
+    }
+
+    let mut end = End { sockets, groups, ..End::default() };
+    let inodes = Observations { fault: &plan.fault, start, recording, end: &end }.relevant_inodes();
+    end.processes = find_processes(surroundings.target.processes(), inodes, &plan.peer_pids);
+    Ok(end)
+}

@@ -1,0 +1,129 @@
+//! Examines the programs whose connections a fault has ended, at the heal and afterwards.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+
+use super::judge::{Reader, has_read_eof};
+use super::name::Witness;
+use crate::id::{Inode, NetnsId, ProcessId};
+use crate::linux::net::ended_socket::EndedSocket;
+use crate::linux::netlink::sockets::Socket;
+use crate::linux::netns::NetNs;
+use crate::linux::snapshot::Snapshot;
+use crate::linux::{namespaces, process};
+
+/// Ended connections that their programs have not noticed yet.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct UnreadCloses(BTreeMap<ProcessId, Unaware>);
+
+/// A program that had not noticed the end of its connections at the heal.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Unaware {
+    reader: Reader,
+    namespace: NetnsId,
+    /// See [`Reader::cookies`].
+    cookies_at_heal: BTreeSet<u64>,
+}
+
+impl UnreadCloses {
+    /// Adds the programs that have noticed an ended connection by the heal to `witnesses`, and returns the others.
+    pub(super) fn examine(readers: Vec<Reader>, witnesses: &mut BTreeSet<Witness>) -> Self {
+        let mut unread = Self::default();
+        for reader in readers {
+            let pid = reader.process.pid;
+            let namespace = NetNs::id_at(&NetNs::path_of_pid(pid));
+            if reader.has_closed_any(&held_sockets(pid)) || has_used_any(&reader) {
+                witnesses.insert(reader.process.witness());
+            } else if let Ok(namespace) = namespace
+                // Without the sockets at the heal, no connection could be recognized as new.
+                && let Ok(recent) = recent_sockets(pid, namespace)
+            {
+                unread.0.insert(pid, Unaware { cookies_at_heal: reader.cookies(&recent), reader, namespace });
+            }
+        }
+        unread
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Keeps its own entry for a process that both have, because earlier readings are added to the last one.
+    pub(in crate::inject::evidence) fn extend(&mut self, more: Self) {
+        for (pid, unaware) in more.0 {
+            self.0.entry(pid).or_insert(unaware);
+        }
+    }
+
+    /// Removes and returns playdead's callers, whether they have noticed or not.
+    pub(in crate::inject::evidence) fn take_callers(&mut self) -> Vec<Witness> {
+        self.take(|unaware| unaware.reader.process.is_caller)
+    }
+
+    /// Removes and returns the programs that have noticed since the heal.
+    pub(in crate::inject::evidence) fn take_noticed(&mut self) -> Vec<Witness> {
+        self.take(|unaware| has_used_any(&unaware.reader) || unaware.has_reconnected())
+    }
+
+    fn take(&mut self, is_selected: impl Fn(&Unaware) -> bool) -> Vec<Witness> {
+        let mut witnesses = Vec::new();
+        for (pid, unaware) in std::mem::take(&mut self.0) {
+            if is_selected(&unaware) {
+                witnesses.push(unaware.reader.process.witness());
+            } else {
+                self.0.insert(pid, unaware);
+            }
+        }
+        witnesses
+    }
+}
+
+impl Unaware {
+    /// A new connection that is already closed has no owner, so the process must have given up an old one too.
+    fn has_reconnected(&self) -> bool {
+        let pid = self.reader.process.pid;
+        let held = held_sockets(pid);
+        if !self.reader.has_closed_any(&held) {
+            return false;
+        }
+        let recent = recent_sockets(pid, self.namespace).unwrap_or_default();
+        self.reader.may_have_new_connection(&recent, &held, &self.cookies_at_heal)
+    }
+}
+
+fn held_sockets(pid: ProcessId) -> HashSet<Inode> {
+    process::sockets(pid).into_iter().collect()
+}
+
+/// Whether the program has read from or written to an ended connection whose socket it still holds.
+fn has_used_any(reader: &Reader) -> bool {
+    let pid = reader.process.pid;
+    let Ok(ns) = NetNs::of_pid(pid) else { return false };
+    let ends: Vec<_> = reader.connections.values().map(Socket::ends).collect();
+    let mut unlisted: BTreeSet<_> = reader.connections.keys().copied().collect();
+    for socket in Snapshot::of(&ns).look_up(&ends).unwrap_or_default() {
+        if unlisted.remove(&socket.inode) && has_read_eof(&socket) {
+            return true;
+        }
+    }
+
+    // The kernel does not list a connection that was reset or has timed out.
+    for (inode, copy) in process::copies_from(vec![pid], &unlisted) {
+        if EndedSocket::examine(&copy).is_some_and(|now| reader.has_used(inode, &now)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// The open and recently closed connections in the namespace of a process, which may have exited.
+fn recent_sockets(pid: ProcessId, namespace: NetnsId) -> Result<Vec<Socket>> {
+    let mut likely = [NetNs::of_pid(pid), NetNs::current()].into_iter().flatten();
+    let ns = match likely.find(|ns| ns.id().ok() == Some(namespace)) {
+        Some(ns) => ns,
+        None => namespaces::with_id(namespace)?,
+    };
+    Snapshot::of(&ns).recent_sockets()
+}

@@ -24,7 +24,7 @@ pub use self::slow::SlowLink;
 use crate::error::{Missing, Usage, is_of};
 use crate::fault::{
     self, Code, Connections, Direction, FaultRequest, Lifetime, Loss, LossScope, Name, PeerSpec, Ports, Proto,
-    parse_peers,
+    ResolvedRequest, parse_peers,
 };
 use crate::inject::{self, NetnsTarget, PlanOptions, Sockets};
 
@@ -314,7 +314,8 @@ impl Fault {
         let mut request = self.request()?;
         let targets = [netns.target()?];
         let flap = self.flap.map(|flap| flap.schedule(&mut request.lifetime)).transpose()?;
-        let options = PlanOptions { dry_run: false, flap };
+        let options = PlanOptions { flap, ..PlanOptions::default() };
+        let request = ResolvedRequest::without_nodes(request);
         let resolve = |target: &NetnsTarget, peer: &PeerSpec| inject::look_up(&target.ns, peer);
         let approved = inject::plan_fault(&targets, &request, options, &mut Sockets::default(), &resolve)?;
         InjectedFault::commit(approved, flap, Vec::new())

@@ -147,7 +147,14 @@ impl<'a> Partition<'a> {
             ..PartitionRequest::of_groups(groups)
         };
         let located: Vec<_> = targets.iter().map(Some).collect();
-        let approved = inject::plan_partition(&request, &partition, &nodes, &located, false, &mut Sockets::default())?;
+        let approved = inject::plan_partition(
+            &request,
+            &partition,
+            &nodes,
+            &located,
+            inject::PlanOptions::default(),
+            &mut Sockets::default(),
+        )?;
         Ok((
             approved,
             targets.into_iter().zip(nodes).map(|(target, facts)| PartitionNamespace { target, facts }).collect(),

@@ -40,6 +40,7 @@ pub use peer::{
     named, parse_peers,
 };
 pub(crate) use peer::{deserialize_peers, has_host, parse_endpoint};
+pub(crate) use request::ResolvedRequest;
 pub use request::{FaultRequest, Overrides, PartitionRequest, Sides, parse_hosts, parse_names_or_peers, same_family};
 pub use scope::{Contact, ProgramScope, ResolvedScope};
 pub use spec::{Fault, HEALTH_CHECK_PORTS, HitCheck, Lifetime, Member, Name, PartitionExtent};

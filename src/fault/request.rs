@@ -12,10 +12,10 @@ use super::netns::other_targets::LeftToOtherTargets;
 use super::partition::Split;
 use super::peer::{Host, PeerSpec, Ports, deserialize_peers, parse_peers, parse_peers_or};
 use super::scope::ProgramScope;
-use super::spec::{HitCheck, Lifetime, Name};
+use super::spec::{Lifetime, Name};
 use super::text::list::{deserialize_list, parse_list};
 
-/// A request to inject a fault into one or more network namespaces.
+/// A fault as the user has asked for it. This is also the wire format of sessions and of remote protocol 5.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(remote = "Self", rename_all = "kebab-case", deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
@@ -74,19 +74,27 @@ pub struct FaultRequest {
     /// protocol 5 reject unknown fields here.
     #[serde(default, skip_serializing)]
     pub allow_host_network: bool,
-    /// What a remote host leaves to the fault's other hosts. It is sent beside the request, because older
-    /// hosts reject unknown fields here.
-    #[serde(skip)]
-    pub left_to_others: LeftToOtherTargets,
-    /// Whether the fault gets a verdict. A remote host assumes that hits are required.
-    #[serde(skip)]
-    pub hit_check: HitCheck,
-    /// The nodes among the peers that stand for the devices with their addresses. It is also sent beside the request.
-    #[serde(skip)]
-    pub machines: BTreeSet<String>,
+}
+
+/// A request whose roles and nodes have been resolved, with what their addresses alone would not show.
+#[derive(Debug, Clone)]
+pub(crate) struct ResolvedRequest {
+    /// Its nodes have their addresses. Each target looks up the remaining names.
+    pub(crate) request: FaultRequest,
+    /// The nodes among the peers that stand for the devices with their addresses.
+    pub(crate) machines: BTreeSet<String>,
     /// Whether the peers' ports stand for their processes, although the kind is about hosts or links.
-    #[serde(skip)]
-    pub names_processes: bool,
+    pub(crate) names_processes: bool,
+    /// What a remote host leaves to the fault's other hosts.
+    pub(crate) left_to_others: LeftToOtherTargets,
+}
+
+impl ResolvedRequest {
+    /// For a request that names no node.
+    pub(crate) fn without_nodes(request: FaultRequest) -> Self {
+        let left_to_others = LeftToOtherTargets::default();
+        Self { request, machines: BTreeSet::new(), names_processes: false, left_to_others }
+    }
 }
 
 // `remote = "Self"` derives inherent functions instead of these traits, so that deserializing can add a step.
@@ -194,16 +202,7 @@ impl FaultRequest {
             separate: false,
             allow_lockout: false,
             allow_host_network: false,
-            left_to_others: LeftToOtherTargets::default(),
-            hit_check: HitCheck::default(),
-            machines: BTreeSet::new(),
-            names_processes: false,
         }
-    }
-
-    /// Whether the peers' ports stand for the processes that listen on them.
-    pub(crate) fn is_about_processes(&self) -> bool {
-        self.kind.needs_port() || self.names_processes
     }
 
     /// Completes the peers of a process fault with [`PeerSpec::with_default_port`].
@@ -328,25 +327,13 @@ pub struct PartitionRequest {
     /// See [`FaultRequest::separate`].
     #[serde(default)]
     pub separate: bool,
-    /// See [`FaultRequest::hit_check`].
-    #[serde(skip)]
-    pub hit_check: HitCheck,
 }
 
 impl PartitionRequest {
     /// A two-way partition into these groups that lasts as long as this process.
     pub(crate) fn of_groups(groups: Vec<Vec<String>>) -> Self {
         let (sides, overrides) = (Sides::Groups(groups), Overrides::default());
-        Self {
-            sides,
-            seed: 0,
-            one_way: false,
-            name: None,
-            lifetime: Lifetime::Held,
-            overrides,
-            separate: false,
-            hit_check: HitCheck::default(),
-        }
+        Self { sides, seed: 0, one_way: false, name: None, lifetime: Lifetime::Held, overrides, separate: false }
     }
 }
 

@@ -181,6 +181,8 @@ pub const HEALTH_CHECK_PORTS: RangeInclusive<u16> = 62_500..=62_999;
 pub enum HitCheck {
     /// The fault lasts until it is healed and no process judges it, so its rules record nothing.
     Off,
+    /// The fault has a lease and no holder. Its rules record hits, but no process judges them.
+    Recorded,
     /// The verdict is only reported. Where an ACK was pending at the commit, repeated data proves nothing.
     Reported,
     /// The holder has its own evidence that the client uses the peer, and must not delay the commit.
@@ -191,6 +193,11 @@ pub enum HitCheck {
 }
 
 impl HitCheck {
+    /// Whether a process gives the fault a verdict, and so needs evidence from its start.
+    pub(crate) fn is_judged(self) -> bool {
+        !matches!(self, Self::Off | Self::Recorded)
+    }
+
     /// [`Required`](Self::Required), or else [`Reported`](Self::Reported).
     pub fn required_if(requires_hits: bool) -> Self {
         if requires_hits { Self::Required } else { Self::Reported }

@@ -83,8 +83,21 @@ impl FaultPlan {
         let Kind::Slow(shape) = self.fault.kind else { return Ok(()) };
         let line = RunningLine::start(&self.place.ns, &mut self.facts.delay_line, shape);
         self.line = Some(line.with_context(|| format!("cannot use slow {}", in_place(&self.place.label)))?);
-        self.rules = compile(&self.fault, &self.facts);
+        self.recompile();
         Ok(())
+    }
+
+    /// Gives the rules of a scoped fault the cgroups and tags of its program.
+    pub(super) fn limit_to(&mut self, program: &Arc<Program>) {
+        self.facts.program = program.sockets_in_rules();
+        self.notes.splice(0..0, program.notes.iter().cloned());
+        self.program = Some(Arc::clone(program));
+        self.recompile();
+    }
+
+    /// Call this after a change of the fault or the facts.
+    pub(super) fn recompile(&mut self) {
+        self.rules = compile(&self.fault, &self.facts);
     }
 
     /// See [`preload_open_sockets`]. Does nothing without a scope.

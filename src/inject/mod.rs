@@ -48,7 +48,6 @@ pub(crate) use preflight::fallback::cost as fallback_cost;
 pub(crate) use preflight::{Approved, check_remote_lockout, is_host_network};
 pub(crate) use prepare::fault::{PlanOptions, plan_fault};
 pub(crate) use prepare::itself::server_addresses;
-pub(crate) use prepare::members::MemberFinder;
 pub(crate) use prepare::partition::{block_inbound, node_facts, partition_faults, plan_partition, plan_share};
 pub(crate) use prepare::published::unblocked_ports_note;
 pub(crate) use read::active::{ActiveFault, heal_caveat, overlap_note};

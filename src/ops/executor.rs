@@ -63,7 +63,7 @@ impl Executor {
         Ok(Self { sudo: Some(sudo), ..Self::direct(cluster) })
     }
 
-    /// Resolves the peers, compiles the rules for each target and runs the safety checks. Changes nothing.
+    /// Resolves the peers, compiles the rules for each target and runs the safety checks. Commits no rules.
     pub(crate) fn prepare(
         &self,
         injection: &Injection,

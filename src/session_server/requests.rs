@@ -23,6 +23,7 @@ use crate::ops::{self, Executor, Injection, PrepareOptions, Prepared, Subject, T
 pub(super) struct Inject {
     request: FaultRequest,
     flap: Option<Flap>,
+    hit_check: HitCheck,
 }
 
 /// `#[serde(flatten)]` would accept unknown fields.
@@ -35,8 +36,8 @@ impl TryFrom<Map<String, Value>> for Inject {
         let scope = serde_json::from_value::<Option<String>>(fields.remove("scope").unwrap_or_default())?;
         let scope = scope.as_deref().map(parse_scope).transpose().map_err(serde::de::Error::custom)?;
         let requires_hits = serde_json::from_value::<Option<bool>>(fields.remove("require-hits").unwrap_or_default())?;
-        let hit_check = hit_check(requires_hits);
-        Ok(Self { request: FaultRequest { scope, hit_check, ..serde_json::from_value(fields.into())? }, flap })
+        let request = FaultRequest { scope, ..serde_json::from_value(fields.into())? };
+        Ok(Self { request, flap, hit_check: hit_check(requires_hits) })
     }
 }
 
@@ -63,10 +64,10 @@ fn parse_scope(text: &str) -> Result<ProgramScope, String> {
 
 impl Inject {
     pub(super) fn prepare(self, target: NetnsTarget, sockets: &mut Sockets) -> Result<Prepared> {
-        let Self { mut request, flap } = self;
+        let Self { mut request, flap, hit_check } = self;
         let flap = flap.map(|flap| flap.schedule(&mut request.lifetime)).transpose()?;
-        let (no_nodes, options) = (Arc::new(Cluster::empty()), PlanOptions { dry_run: false, flap });
-        ops::prepare_fault(&no_nodes, Targets::Local(vec![target]), &request, options, sockets)
+        let options = PlanOptions { dry_run: false, flap, hit_check };
+        ops::prepare_fault(&Arc::new(Cluster::empty()), Targets::Local(vec![target]), &request, options, sockets)
     }
 }
 

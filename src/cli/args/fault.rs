@@ -15,9 +15,8 @@ use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use crate::error::Usage;
 use crate::fault::time::{duration, pause};
 use crate::fault::{
-    Code, Connections, Direction, FaultRequest, FlapSchedule, HitCheck, Kind, LeftToOtherTargets, Lifetime, Loss,
-    LossScope, Name, OpenConnections, PeerSpec, Percent, Ports, ProgramScope, Proto, parse_hosts, parse_list,
-    parse_peers,
+    Code, Connections, Direction, FaultRequest, FlapSchedule, Kind, Lifetime, Loss, LossScope, Name, OpenConnections,
+    PeerSpec, Percent, Ports, ProgramScope, Proto, parse_hosts, parse_list, parse_peers,
 };
 use crate::inject;
 
@@ -178,10 +177,6 @@ impl FaultArgs {
             separate: false,
             allow_lockout: self.commit.may_lock_out(),
             allow_host_network: self.commit.allow_host_network,
-            left_to_others: LeftToOtherTargets::default(),
-            hit_check: HitCheck::default(),
-            machines: std::collections::BTreeSet::new(),
-            names_processes: false,
         }
         .with_default_ports()
     }

@@ -9,7 +9,7 @@ use super::common::TlsArgs;
 use super::fault::CommitArgs;
 use super::kube::KubeArgs;
 use super::lab::lab_name;
-use crate::fault::{HitCheck, Overrides, PartitionRequest, Sides, Split};
+use crate::fault::{Overrides, PartitionRequest, Sides, Split};
 
 const INSIDE_HELP: &str = "Run COMMAND in the network namespace of --node";
 
@@ -89,7 +89,6 @@ impl PartitionArgs {
         };
         PartitionRequest {
             separate: false,
-            hit_check: HitCheck::default(),
             sides,
             seed: self.commit.seed(),
             one_way: self.one_way,

@@ -36,7 +36,7 @@ impl CommittedRules {
                 let surroundings = Surroundings::of(&part.plan);
                 part.witnesses = before.start_search(&part.plan, &surroundings, Activity::Steady);
                 // The leak baseline must follow the closes. Without any, it can share the list of sockets.
-                if part.plan.has_rules() && !connections::closes_any(&part.plan.fault) {
+                if !connections::closes_any(&part.plan.fault) {
                     part.leaks.start(&part.plan, &surroundings);
                 }
             }

@@ -33,7 +33,6 @@ use crate::error::{Missing, NameTaken, is_of};
 use crate::fault::{Name, NetnsFacts, in_place};
 use crate::linux::netlink::nft::{Refused, Unanswered};
 use crate::linux::snapshot::Snapshot;
-use crate::nft::compile;
 
 /// How long to retry after a commit time scheduled across hosts. The coordinator does not wait much longer.
 const SCHEDULED_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -100,7 +99,7 @@ fn recompile_for_removed_devices(planned: &mut FaultPlans) -> Result<bool> {
         if has_lost_device && !plan.rules.tables.is_empty() {
             plan.facts =
                 NetnsFacts { devices: now.devices, unnamed: now.unnamed, ports: now.ports, ..plan.facts.clone() };
-            plan.rules = compile(&plan.fault, &plan.facts);
+            plan.recompile();
             has_changed = true;
         }
     }

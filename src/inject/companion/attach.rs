@@ -25,7 +25,7 @@ use crate::inject::read::survey::{is_closed, readable};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::netlink::route::{Address, Way};
 use crate::linux::snapshot::{Snapshot, WantedPeer};
-use crate::nft::{Ruleset, compile};
+use crate::nft::Ruleset;
 use crate::shell;
 
 /// Devices of Service implementations that use IPVS or eBPF instead of netfilter NAT.
@@ -152,7 +152,7 @@ fn add_companion(plan: &mut FaultPlan, snapshot: &Snapshot, devices: &[u32], ups
         draft = plan_companion(draft.fault, &at_upstream, Nftables(Some(&upstream.nft)))?;
         plan.facts.has_companion = true;
         if plan.has_rules() {
-            plan.rules = compile(&plan.fault, &plan.facts);
+            plan.recompile();
         }
         plan.notes.push(Note::tip(format!("the fault also has rules {place}, where some of this traffic is NATed")));
     }

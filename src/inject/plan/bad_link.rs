@@ -22,16 +22,16 @@ pub(super) fn read_facts(snapshot: &Snapshot, fault: &Fault, facts: &mut NetnsFa
     Ok(())
 }
 
-/// Returns what each target leaves to the others. `peers` has the peers as each target has resolved them.
+/// Returns what each target leaves to the others, or `None` if the traffic is not divided. `peers` has the peers as each target has resolved them.
 pub(in crate::inject) fn divide(
     request: &FaultRequest,
     targets: Vec<Snapshot>,
     peers: &[&[ResolvedPeer]],
-) -> Result<Vec<LeftToOtherTargets>> {
+) -> Result<Option<Vec<LeftToOtherTargets>>> {
     let are_alike = request.peers.is_empty() || peers.windows(2).all(|pair| pair[0] == pair[1]);
     if targets.len() < 2 || !request.is_divided_between_targets() || !are_alike {
-        return Ok(vec![request.left_to_others.clone(); targets.len()]);
+        return Ok(None);
     }
     let addresses = targets.into_iter().map(|target| routable_addresses(&target)).collect::<Result<Vec<_>>>()?;
-    Ok(LeftToOtherTargets::divide(request, peers[0], &addresses))
+    Ok(Some(LeftToOtherTargets::divide(request, peers[0], &addresses)))
 }

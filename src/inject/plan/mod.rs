@@ -20,6 +20,8 @@ pub(super) mod routing;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
 
@@ -28,8 +30,8 @@ use super::netns::processes::Processes;
 use super::read::nftables::Nftables;
 use super::slow;
 use crate::fault::{
-    Connections, Fault, FaultRequest, Kind, LeftToOtherTargets, MacAddresses, Name, NetnsFacts, Note, PeerSpec,
-    ProgramSockets, Proto, ResolvedPeer, ResolvedScope, in_place,
+    Connections, Fault, FaultRequest, HitCheck, Kind, LeftToOtherTargets, MacAddresses, Name, NetnsFacts, Note,
+    PeerSpec, Proto, ResolvedPeer, ResolvedScope, in_place,
 };
 use crate::linux::snapshot::Snapshot;
 use crate::nft::{Ruleset, compile, compile_with_digest};
@@ -44,16 +46,19 @@ pub(super) struct Namespace<'a> {
 }
 
 /// What a request's names mean in the target namespace.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct Resolved {
     pub(super) peers: Vec<ResolvedPeer>,
     pub(super) with: Vec<IpNet>,
     pub(super) except: Vec<ResolvedPeer>,
     pub(super) scope: Option<ResolvedScope>,
-    /// Identifies the sockets of the scope's program.
-    pub(super) program: ProgramSockets,
-    /// Identifies the sockets of the peers' processes, once they have been moved to their own cgroups.
-    pub(super) moved_servers: Option<ProgramSockets>,
+    pub(super) hit_check: HitCheck,
+    /// See [`ResolvedRequest`](crate::fault::ResolvedRequest) for these three.
+    pub(super) machines: BTreeSet<String>,
+    pub(super) names_processes: bool,
+    pub(super) left_to_others: LeftToOtherTargets,
+    /// Whether the peers' local processes can get their own cgroups, once the plan has passed the safety checks.
+    pub(super) may_move_servers: bool,
 }
 
 /// The result of planning.
@@ -84,6 +89,7 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
         with: resolved.with,
         except: selection.except,
         scope: resolved.scope,
+        hit_check: resolved.hit_check,
         ..unnamed_fault(request, selection.peers, since)
     };
 
@@ -92,17 +98,20 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
     let routes = routes_to_peers(&fault, &facts, namespace)?;
     facts.here.clone_from(&routes.here);
     facts.hops.clone_from(&routes.hops);
-    facts.program = resolved.program;
     check_loopback(label, &fault, &facts)?;
 
     // What else fails together with the named ports or addresses.
-    let processes = process::include(namespace, request, resolved.moved_servers, &mut fault, &mut facts, &mut notes)?;
-    notes.extend(machine::include(snapshot, &request.machines, &mut fault, &mut facts, nftables.is_readable())?);
+    let mut processes = Processes::default();
+    if request.kind.needs_port() || resolved.names_processes {
+        processes =
+            process::include(namespace, request, resolved.may_move_servers, &mut fault, &mut facts, &mut notes)?;
+    }
+    notes.extend(machine::include(snapshot, &resolved.machines, &mut fault, &mut facts, nftables.is_readable())?);
 
     // What the rules must spare.
     facts.spared_neighbours = except::spared_neighbours(snapshot, &fault, &facts)?;
     bad_link::read_facts(snapshot, &fault, &mut facts)?;
-    facts.left_to_others = request.left_to_others.clone();
+    facts.left_to_others = resolved.left_to_others;
     if let Kind::Slow(_) = fault.kind {
         facts.delay_line = slow::read_links(snapshot, &fault.peers, &facts).with_context(|| in_place(label))?;
     }
@@ -189,7 +198,7 @@ fn unnamed_fault(request: &FaultRequest, peers: Vec<ResolvedPeer>, since: String
         proto: if request.connections == Connections::All { request.proto } else { Proto::Tcp },
         connections: request.connections,
         scope: None,
-        hit_check: request.hit_check,
+        hit_check: HitCheck::default(),
         lifetime: request.lifetime,
         since,
         members: Vec::new(),

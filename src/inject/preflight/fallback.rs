@@ -14,7 +14,7 @@ use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::kernel;
 use crate::linux::netlink::nft::Nft;
 use crate::linux::snapshot::Snapshot;
-use crate::nft::{HOLD_LEASE, compile};
+use crate::nft::HOLD_LEASE;
 
 /// Adapts the plans to what is already known about the kernel.
 pub(super) fn assume(plans: &mut [(FaultPlan, Arc<Nft>)]) -> Result<()> {
@@ -46,7 +46,7 @@ fn adapt(plans: &mut [(FaultPlan, Arc<Nft>)], support: KernelSupport) -> Result<
         if plan.has_rules() {
             check_required(plan)?;
             check_loopback(plan)?;
-            plan.rules = compile(&plan.fault, &plan.facts);
+            plan.recompile();
             plan.notes.retain(|note| Some(note) != outdated_note.as_ref());
             plan.notes.extend(note(plan));
             has_changed = true;

@@ -22,7 +22,6 @@ use crate::linux::net::ssh_logins;
 use crate::linux::netlink::sockets::Socket;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
-use crate::nft::compile;
 use crate::shell;
 
 /// Documentation addresses (RFC 5737, RFC 3849), used to look up the default routes.
@@ -46,7 +45,7 @@ impl Approved {
         let since = stamp(start);
         for (plan, _) in self.plans.iter_mut().filter(|(plan, _)| plan.has_rules()) {
             plan.fault.since.clone_from(&since);
-            plan.rules = compile(&plan.fault, &plan.facts);
+            plan.recompile();
         }
     }
 
@@ -186,7 +185,7 @@ fn check_own_logins(snapshot: &Snapshot, fault: &Fault, program: &Program) -> Re
         return Ok(());
     }
 
-    let inodes = program.socket_inodes();
+    let inodes = snapshot.processes().sockets_of(&program.planned_processes());
     // A login leaves the unit of its SSH server, but its socket stays in that unit's cgroup.
     let is_unit = matches!(program.scope.program, ProgramScope::Unit(_));
     if is_unit || logins.iter().any(|login| inodes.contains(&login.inode)) {

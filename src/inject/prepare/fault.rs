@@ -1,19 +1,26 @@
 //! Takes a fault request to approved plans for namespaces of this host. Commits no rules.
+//!
+//! Nothing changes until the plans have passed the safety checks. Only then do processes get their own cgroups and a slow
+//! fault its device, and the rules are compiled again with their IDs. Dropping the plans undoes that.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use anyhow::Result;
+use anyhow::{Context, Result, bail};
 
 use super::{forwarded, itself, published};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, Feature, FlapSchedule, Host, Kind, PeerSpec, ResolvedPeer};
+use crate::fault::{
+    FaultRequest, Feature, FlapSchedule, HitCheck, Host, PeerSpec, ResolvedPeer, ResolvedRequest, SocketOwner,
+};
 use crate::inject::companion::Companions;
 use crate::inject::fault_plan::{FaultPlan, FaultPlans, Naming, now};
 use crate::inject::netns::kernel;
 use crate::inject::netns::localhost::missing_localhost;
 use crate::inject::netns::sockets::Sockets;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
-use crate::inject::plan::{self, Draft, Namespace, Resolved, bad_link};
+use crate::inject::plan::process::include_open_connections;
+use crate::inject::plan::{self, Namespace, Resolved, bad_link};
 use crate::inject::preflight::{Approved, preflight};
 use crate::inject::read::nftables::Nftables;
 use crate::inject::read::survey::readable;
@@ -29,53 +36,54 @@ pub(crate) struct PlanOptions {
     /// The plan is only shown, so it must also work without privileges.
     pub(crate) dry_run: bool,
     pub(crate) flap: Option<FlapSchedule>,
+    pub(crate) hit_check: HitCheck,
 }
 
 /// Validates the request, plans it for each namespace and runs the safety checks.
 pub(crate) fn plan_fault(
     targets: &[NetnsTarget],
-    request: &FaultRequest,
+    resolved: &ResolvedRequest,
     options: PlanOptions,
     sockets: &mut Sockets,
     resolve_peer: ResolvePeer,
 ) -> Result<Approved> {
+    let request = &resolved.request;
     request.check().map_err(Usage)?;
-    let program = open_program(request, options)?;
+    let program = request.scope.as_ref().map(Program::find).transpose()?.map(Arc::new);
 
-    let mut parts = Vec::new();
-    for target in targets {
-        parts.push(Part::resolve(target, request, sockets, resolve_peer)?);
-    }
-    divide_traffic(request, &mut parts)?;
-
-    let mut plans = FaultPlans::new();
-    let mut companions = Companions::default();
-    for part in parts {
-        // Name lookups and earlier targets take time, so this is not the snapshot that resolved the peers.
-        let snapshot = Snapshot::of(&part.target.ns);
-        let nft = Arc::clone(&part.nft);
-        let mut plan = part.plan(&snapshot, program.clone(), options)?;
-        if let Some((first, _)) = plans.first()
-            && request.is_about_target()
-        {
-            // Default names depend on the peers, which here differ between the targets.
-            plan.rename(first.fault.name.clone());
+    // Only an attempt shows that a server cannot be moved. Its target then needs a plan that guesses its connections.
+    let mut unmovable = BTreeSet::new();
+    let mut approved = loop {
+        let mut parts = Vec::new();
+        for (index, target) in targets.iter().enumerate() {
+            let mut part = Part::resolve(target, resolved, sockets, resolve_peer)?;
+            part.resolved.may_move_servers = !unmovable.contains(&index);
+            parts.push(part);
         }
-        if !options.dry_run {
-            plan.start_line()?;
+        divide_traffic(request, &mut parts)?;
+        let plans = plan_parts(request, parts, program.as_ref(), options, sockets)?;
+        let mut approved = preflight(plans, request.overrides())?;
+
+        if let Some(scope) = &request.scope {
+            let program = Arc::new(if options.dry_run { Program::find(scope)? } else { Program::prepare(scope)? });
+            approved.plans_mut().for_each(|plan| plan.limit_to(&program));
         }
-        companions.attach(&mut plan, &snapshot, &nft, sockets)?;
-        plans.push((plan, nft));
+        let unmovable_before = unmovable.len();
+        for (index, plan) in approved.plans_mut().enumerate() {
+            if let Err(error) = move_servers(plan, options.dry_run) {
+                log::debug!("{error:#}");
+                unmovable.insert(index);
+            }
+        }
+        if unmovable.len() == unmovable_before {
+            break approved;
+        }
+    };
+
+    if !options.dry_run {
+        approved.plans_mut().try_for_each(FaultPlan::start_line)?;
     }
-
-    preflight(plans, request.overrides())
-}
-
-/// The program of a scoped fault. Unless this is a dry run, it gets its own cgroup.
-fn open_program(request: &FaultRequest, options: PlanOptions) -> Result<Option<Arc<Program>>> {
-    let Some(scope) = &request.scope else { return Ok(None) };
-    let program = if options.dry_run { Program::find(scope)? } else { Program::prepare(scope)? };
-    Ok(Some(Arc::new(program)))
+    Ok(approved)
 }
 
 /// A packet between two targets must be delayed or lost only once.
@@ -83,9 +91,63 @@ fn divide_traffic(request: &FaultRequest, parts: &mut [Part]) -> Result<()> {
     let snapshots: Vec<_> = parts.iter().map(|part| Snapshot::of(&part.target.ns)).collect();
     let peers: Vec<_> = parts.iter().map(|part| part.resolved.peers.as_slice()).collect();
     let divided = bad_link::divide(request, snapshots, &peers)?;
-    for (part, left_to_others) in parts.iter_mut().zip(divided) {
-        part.request.left_to_others = left_to_others;
+    for (part, left_to_others) in parts.iter_mut().zip(divided.unwrap_or_default()) {
+        part.resolved.left_to_others = left_to_others;
     }
+    Ok(())
+}
+
+fn plan_parts(
+    request: &FaultRequest,
+    parts: Vec<Part>,
+    program: Option<&Arc<Program>>,
+    options: PlanOptions,
+    sockets: &mut Sockets,
+) -> Result<FaultPlans> {
+    let mut plans = FaultPlans::new();
+    let mut companions = Companions::default();
+    for part in parts {
+        // Name lookups and earlier targets take time, so this is not the snapshot that resolved the peers.
+        let snapshot = Snapshot::of(&part.target.ns);
+        let nft = Arc::clone(&part.nft);
+        let mut plan = part.plan(&snapshot, program.cloned(), options)?;
+        if let Some((first, _)) = plans.first()
+            && request.is_about_target()
+        {
+            // Default names depend on the peers, which here differ between the targets.
+            plan.rename(first.fault.name.clone());
+        }
+        companions.attach(&mut plan, &snapshot, &nft, sockets)?;
+        plans.push((plan, nft));
+    }
+    Ok(plans)
+}
+
+/// Gives the peers' local processes their own cgroups, if the plan relies on that.
+fn move_servers(plan: &mut FaultPlan, dry_run: bool) -> Result<()> {
+    let Some(SocketOwner::Moved { program, .. }) = &mut plan.facts.processes else { return Ok(()) };
+    let snapshot = Snapshot::of(&plan.place.ns);
+    if !kernel::offers(&snapshot, Feature::Cgroup) {
+        bail!("cannot match the peer's process by a cgroup: that needs {}", Feature::Cgroup.requirement());
+    }
+
+    let mut moved = MovedServers::move_to_own_cgroups(&plan.peer_pids, dry_run)
+        .context("cannot give the peer's process its own cgroup")?;
+    if !dry_run {
+        moved.tag_sockets();
+    }
+    *program = moved.sockets_in_rules();
+
+    // The processes may have forked and connected since the plan. Every later socket is in the new cgroups.
+    let forked: Vec<_> = moved.processes().filter(|pid| !plan.peer_pids.contains(pid)).collect();
+    plan.peer_pids.extend(forked);
+    plan.peer_sockets = snapshot.processes().sockets_of(&plan.peer_pids);
+    include_open_connections(&snapshot, &plan.peer_sockets, &mut plan.fault)?;
+    drop(snapshot);
+
+    plan.notes.extend(moved.notes());
+    plan.moved_servers = Some(Arc::new(moved));
+    plan.recompile();
     Ok(())
 }
 
@@ -102,12 +164,12 @@ struct Part<'a> {
 impl<'a> Part<'a> {
     fn resolve(
         target: &'a NetnsTarget,
-        request: &FaultRequest,
+        common: &ResolvedRequest,
         sockets: &mut Sockets,
         resolve_peer: ResolvePeer,
     ) -> Result<Self> {
         let snapshot = Snapshot::of(&target.ns);
-        let mut request = itself::substitute(target, &snapshot, request)?;
+        let request = itself::substitute(target, &snapshot, &common.request)?;
         let nft = sockets.open(target)?;
         let addresses_of = |peer: &PeerSpec| -> Result<_> {
             let mut addresses = resolve_peer(target, peer)?;
@@ -115,7 +177,13 @@ impl<'a> Part<'a> {
             Ok(addresses)
         };
 
-        let mut resolved = Resolved { peers: Vec::with_capacity(request.peers.len()), ..Resolved::default() };
+        let mut resolved = Resolved {
+            peers: Vec::with_capacity(request.peers.len()),
+            machines: common.machines.clone(),
+            names_processes: common.names_processes,
+            left_to_others: common.left_to_others.clone(),
+            ..Resolved::default()
+        };
         let mut host_names = Vec::new();
         for peer in request.peers.iter() {
             let addresses = addresses_of(peer)?;
@@ -124,7 +192,7 @@ impl<'a> Part<'a> {
             }
             // etcd members that are not whole hosts resolve to their ports.
             if let Host::Etcd { .. } = peer.host {
-                request.names_processes |= addresses.iter().any(|address| address.ports.is_some());
+                resolved.names_processes |= addresses.iter().any(|address| address.ports.is_some());
             }
             resolved.peers.extend(addresses);
         }
@@ -143,23 +211,21 @@ impl<'a> Part<'a> {
 
     fn plan(self, snapshot: &Snapshot, program: Option<Arc<Program>>, options: PlanOptions) -> Result<FaultPlan> {
         let Self { target, nft, request, mut resolved, host_names } = self;
-        let mut scope_notes = Vec::new();
+        resolved.hit_check = options.hit_check;
+        let mut scope_note = None;
         if let Some(program) = &program {
             resolved.scope = Some(program.scope.clone());
-            resolved.program = program.sockets_in_rules();
-            scope_notes.clone_from(&program.notes);
-            scope_notes.extend(program.check_namespace(target)?);
+            scope_note = program.check_namespace(target)?;
         }
 
         let nftables = Nftables(if options.dry_run { readable(&nft) } else { Some(&nft) });
         let namespace = Namespace { label: &target.label, snapshot, nftables };
-        let (draft, moved_servers) = plan_with_cgroups(&request, resolved, namespace, options)?;
+        let draft = plan::plan(&request, resolved, now(), namespace)?;
 
         let mut plan = FaultPlan {
             host_names,
             needs_addresses: needs_addresses(target, snapshot, &draft.fault.peers)?,
             program,
-            moved_servers: moved_servers.map(Arc::new),
             replace_by_name: request.replace_by_name,
             naming: Naming::of(request.name.as_ref(), request.replace || request.replace_by_name),
             separate: request.separate,
@@ -173,49 +239,9 @@ impl<'a> Part<'a> {
         // These notes query container engines, so they are not part of planning.
         plan.notes.extend(forwarded::note(&plan, snapshot)?);
         plan.notes.extend(published::proxy_note(&plan, snapshot)?);
-        plan.notes.splice(0..0, scope_notes);
+        plan.notes.splice(0..0, scope_note);
         Ok(plan)
     }
-}
-
-/// Plans the fault. If that finds local processes that share their cgroup, moves them to their own and plans again.
-fn plan_with_cgroups(
-    request: &FaultRequest,
-    mut resolved: Resolved,
-    namespace: Namespace,
-    options: PlanOptions,
-) -> Result<(Draft, Option<MovedServers>)> {
-    // The rules of a slow fault cannot see a socket's cgroup.
-    if !request.is_about_processes() || matches!(request.kind, Kind::Slow(_)) {
-        return Ok((plan::plan(request, resolved, now(), namespace)?, None));
-    }
-    let guessed = plan::plan(request, resolved.clone(), now(), namespace)?;
-    if !guessed.processes.lack_own_cgroup() {
-        return Ok((guessed, None));
-    }
-    if !kernel::offers(namespace.snapshot, Feature::Cgroup) {
-        log::debug!("cannot match the peer's process by a cgroup: that needs {}", Feature::Cgroup.requirement());
-        return Ok((guessed, None));
-    }
-
-    let mut moved = match MovedServers::move_to_own_cgroups(&guessed.processes.pids, options.dry_run) {
-        Ok(moved) => moved,
-        Err(error) => {
-            log::debug!("cannot give the peer's process its own cgroup: {error:#}");
-            return Ok((guessed, None));
-        }
-    };
-
-    if !options.dry_run {
-        moved.tag_sockets();
-    }
-
-    // Every socket that this snapshot lacks is newer than the cgroups.
-    let snapshot = Snapshot::of(namespace.snapshot.ns()?);
-    resolved.moved_servers = Some(moved.sockets_in_rules());
-    let mut draft = plan::plan(request, resolved, now(), Namespace { snapshot: &snapshot, ..namespace })?;
-    draft.notes.extend(moved.notes());
-    Ok((draft, Some(moved)))
 }
 
 /// See [`FaultPlan::needs_addresses`].

@@ -2,68 +2,74 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use anyhow::{Result, bail};
 
 use crate::error::{Missing, Usage};
 use crate::fault::partition::shares::Process;
 use crate::fault::{Feature, Member, Proto, ResolvedPeer};
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::processes::{self, Processes};
 use crate::inject::netns::{kernel, target::NetnsTarget};
 use crate::inject::scope::MovedServers;
 use crate::linux::netlink::sockets::{Ends, Protocol};
 use crate::linux::snapshot::Snapshot;
 
-/// Holds the cgroups that it has created, which the plans need until they are committed.
-#[derive(Default)]
-pub(crate) struct MemberFinder {
-    pub(super) dry_run: bool,
-    pub(super) moved: MovedServers,
+/// Finds the processes of the nodes. Changes nothing.
+pub(super) fn find(target: Option<&NetnsTarget>, nodes: Vec<Process>) -> Result<Vec<Member>> {
+    let Some(target) = target else {
+        let names = nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
+        bail!(Usage(format!("{names} share a network namespace; run the partition on their host, without via")));
+    };
+    let snapshot = Snapshot::of(&target.ns);
+    if !kernel::offers(&snapshot, Feature::Cgroup) {
+        let needed = Feature::Cgroup.requirement();
+        bail!(Missing::new(format!("a partition between processes in one network namespace needs {needed}")));
+    }
+
+    let mut members: Vec<Member> = Vec::new();
+    for node in nodes {
+        let found = processes_of(&snapshot, &node)?;
+        if let Some(same) = members.iter().find(|other| other.pids.iter().any(|pid| found.pids.contains(pid))) {
+            bail!(Usage(format!("{} and {} are the same process; check their ports", same.name, node.name)));
+        }
+        members.push(Member {
+            name: node.name,
+            serves: node.listens_at,
+            unheard: node.blocked,
+            pids: found.pids,
+            is_moved: found.group.is_none(),
+            cgroups: Vec::from_iter(found.group),
+            ..Member::default()
+        });
+    }
+    Ok(members)
 }
 
-impl MemberFinder {
-    pub(super) fn find_and_move(&mut self, target: Option<&NetnsTarget>, nodes: Vec<Process>) -> Result<Vec<Member>> {
-        let Some(target) = target else {
-            let names = nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
-            bail!(Usage(format!("{names} share a network namespace; run the partition on their host, without via")));
-        };
-        let snapshot = Snapshot::of(&target.ns);
-        if !kernel::offers(&snapshot, Feature::Cgroup) {
-            let needed = Feature::Cgroup.requirement();
-            bail!(Missing::new(format!("a partition between processes in one network namespace needs {needed}")));
-        }
-
-        let mut members: Vec<Member> = Vec::new();
-        for node in nodes {
-            let found = processes_of(&snapshot, &node)?;
-            if let Some(same) = members.iter().find(|other| other.pids.iter().any(|pid| found.pids.contains(pid))) {
-                bail!(Usage(format!("{} and {} are the same process; check their ports", same.name, node.name)));
-            }
-            members.push(self.member(node, found)?);
-        }
-
-        // Every socket that this listing lacks is newer than the cgroups.
-        add_older_sockets(&Snapshot::of(&target.ns), &mut members)?;
-        Ok(members)
+/// Gives each member of an approved plan its own cgroup, and adds the members' sockets to the rules.
+pub(super) fn separate(plan: &mut FaultPlan, dry_run: bool) -> Result<()> {
+    if plan.fault.members.is_empty() {
+        return Ok(());
     }
-
-    fn member(&mut self, node: Process, found: Processes) -> Result<Member> {
-        let mut member =
-            Member { name: node.name, serves: node.listens_at, unheard: node.blocked, ..Member::default() };
-        if let Some(own) = found.group {
-            member.cgroups = vec![own];
-        } else {
-            let moved = MovedServers::move_to_own_cgroups(&found.pids, self.dry_run).map_err(|error| {
-                let reason = format!("its process cannot get its own cgroup: {error:#}");
-                refusal(&member.name, &format!("{reason}; use sudo, or start it with `systemd-run --scope`"))
-            })?;
-            member.cgroups = moved.sockets_in_rules().cgroups;
-            member.is_moved = true;
-            self.moved.extend(moved);
-        }
-        member.pids = found.pids;
-        Ok(member)
+    let mut all_moved = MovedServers::default();
+    for member in plan.fault.members.iter_mut().filter(|member| member.is_moved) {
+        let moved = MovedServers::move_to_own_cgroups(&member.pids, dry_run).map_err(|error| {
+            let reason = format!("its process cannot get its own cgroup: {error:#}");
+            refusal(&member.name, &format!("{reason}; use sudo, or start it with `systemd-run --scope`"))
+        })?;
+        member.cgroups = moved.sockets_in_rules().cgroups;
+        all_moved.extend(moved);
     }
+    plan.notes.extend(all_moved.notes());
+    plan.moved_servers = Some(Arc::new(all_moved));
+
+    // Every socket that this listing lacks is newer than the cgroups.
+    add_older_sockets(&Snapshot::of(&plan.place.ns), &mut plan.fault.members)?;
+    if plan.has_rules() {
+        plan.recompile();
+    }
+    Ok(())
 }
 
 fn refusal(node: &str, reason: &str) -> Usage {

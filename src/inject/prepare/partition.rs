@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use anyhow::{Context, Result};
 
-use super::members::{MemberFinder, blocked_ports};
+use super::fault::PlanOptions;
+use super::members::{self, blocked_ports};
 use super::{forwarded, published};
 use crate::error::Usage;
 use crate::fault::partition::shares::{Blocked, NodeFacts, is_routable, plan_shares};
@@ -58,17 +58,15 @@ pub(crate) fn partition_faults(
     partition: &Partition,
     nodes: &[NodeFacts],
     targets: &[Option<&NetnsTarget>],
-    members: &mut MemberFinder,
 ) -> Result<Vec<(usize, Fault)>> {
     request.lifetime.check().map_err(Usage)?;
-    let empty =
-        Fault { proto: partition.proto(), hit_check: request.hit_check, ..block_inbound(Vec::new(), request.lifetime) };
+    let empty = Fault { proto: partition.proto(), ..block_inbound(Vec::new(), request.lifetime) };
     let mut faults = Vec::new();
     for share in plan_shares(partition, nodes).map_err(Usage)? {
         let fault = match share.blocked {
             Blocked::Addresses { from, to, macs } => Fault { peers: from, connects_to: to, macs, ..empty.clone() },
             Blocked::Processes(processes) => {
-                let members = members.find_and_move(targets[share.node], processes)?;
+                let members = members::find(targets[share.node], processes)?;
                 Fault { peers: blocked_ports(&members), members, ..empty.clone() }
             }
         };
@@ -91,35 +89,31 @@ pub(crate) fn plan_partition(
     partition: &Partition,
     nodes: &[NodeFacts],
     targets: &[Option<&NetnsTarget>],
-    dry_run: bool,
+    options: PlanOptions,
     sockets: &mut Sockets,
 ) -> Result<Approved> {
     let mut nodes = nodes.to_vec();
     let mut warnings = published::read_ports(&mut nodes, targets)?;
 
-    let mut members = MemberFinder { dry_run, ..MemberFinder::default() };
-    let shares = partition_faults(request, partition, &nodes, targets, &mut members)?;
-    warnings.extend(members.moved.notes());
-    let moved_servers = Arc::new(members.moved);
-
     let mut plans = Vec::new();
     let mut companions = Companions::default();
-    for (node, share) in shares {
+    for (node, share) in partition_faults(request, partition, &nodes, targets)? {
         let target = targets[node].with_context(|| format!("node {} is not on this host", nodes[node].name))?;
         let snapshot = Snapshot::of(&target.ns);
         let nft = sockets.open(target)?;
 
-        let mut plan = share_plan(target, &snapshot, &nft, share)?;
+        let mut plan = share_plan(target, &snapshot, &nft, Fault { hit_check: options.hit_check, ..share })?;
         plan.naming = Naming::of(request.name.as_ref(), request.overrides.replace);
         plan.separate = request.separate;
-        plan.moved_servers = Some(Arc::clone(&moved_servers));
         warnings.extend(forwarded::note(&plan, &snapshot)?);
         plan.notes.append(&mut warnings);
         companions.attach(&mut plan, &snapshot, &nft, sockets)?;
         plans.push((plan, nft));
     }
 
-    preflight(plans, request.overrides)
+    let mut approved = preflight(plans, request.overrides)?;
+    approved.plans_mut().try_for_each(|plan| members::separate(plan, options.dry_run))?;
+    Ok(approved)
 }
 
 /// Compiles one share that another host has planned, and runs the safety checks.

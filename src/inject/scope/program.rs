@@ -150,6 +150,15 @@ impl Program {
         self.cgroups.processes()
     }
 
+    /// Its processes, including those that only [`prepare`](Self::prepare) would add.
+    pub(in crate::inject) fn planned_processes(&self) -> Vec<ProcessId> {
+        let mut pids: Vec<_> = self.processes().collect();
+        if let ProgramScope::Pid(pid) = self.scope.program {
+            pids.extend(with_descendants(&[pid]));
+        }
+        pids
+    }
+
     /// The inodes of the sockets that it has right now.
     pub(in crate::inject) fn socket_inodes(&self) -> HashSet<Inode> {
         self.cgroups.processes().flat_map(process::sockets).collect()
@@ -161,16 +170,13 @@ impl Program {
 
     /// Rules see only the sockets of their own namespace. Returns a note if the program is elsewhere but could enter it.
     pub(in crate::inject) fn check_namespace(&self, target: &NetnsTarget) -> Result<Option<Note>> {
-        let first = match self.scope.program {
-            // It has not been started yet.
-            ProgramScope::Command(_) => return Ok(None),
-            ProgramScope::Pid(pid) => Some(pid),
-            ProgramScope::Unit(_) => None,
-        };
-        let namespaces =
-            first.into_iter().chain(self.cgroups.processes()).map(|pid| NetNs::id_at(&NetNs::path_of_pid(pid)));
-        let (namespaces, wanted) = (namespaces.flatten().collect::<Vec<_>>(), target.ns.id()?);
-        if namespaces.is_empty() || namespaces.contains(&wanted) {
+        // A command has not been started yet.
+        if matches!(self.scope.program, ProgramScope::Command(_)) {
+            return Ok(None);
+        }
+        let namespace_of = |pid| NetNs::id_at(&NetNs::path_of_pid(pid)).ok();
+        let namespaces: Vec<_> = self.planned_processes().into_iter().filter_map(namespace_of).collect();
+        if namespaces.is_empty() || namespaces.contains(&target.ns.id()?) {
             return Ok(None);
         }
         let problem = format!("{} does not run {}", self.scope.program.subject(), in_place(&target.label));

@@ -60,6 +60,11 @@ impl MovedServers {
         all
     }
 
+    /// Their processes right now.
+    pub(in crate::inject) fn processes(&self) -> impl Iterator<Item = ProcessId> {
+        self.programs.iter().flat_map(Program::processes)
+    }
+
     pub(in crate::inject) fn notes(&self) -> Vec<Note> {
         self.programs.iter().flat_map(|program| program.notes.clone()).collect()
     }

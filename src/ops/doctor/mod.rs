@@ -9,7 +9,7 @@ use super::targets::Targets;
 use crate::cluster::{LOGIN_TIMEOUT, Node};
 use crate::fault::{
     Direction, Fault, FaultRequest, Feature, Host, KernelSupport, Kind, Lifetime, Name, NetnsFacts, PeerSpec,
-    ResolvedPeer, parse_peers,
+    ResolvedPeer, ResolvedRequest, parse_peers,
 };
 use crate::inject::{
     NetnsTarget, PlanOptions, Program, Sockets, block_inbound, detect_kernel, fallback_cost, is_closed, look_up,
@@ -158,13 +158,13 @@ fn refusal(nft: &Nft, fault: &Fault, facts: &NetnsFacts) -> Result<Option<Refuse
 fn try_slow(place: &NetnsTarget, kind: Kind) -> Finding {
     let attempt = || {
         let request = FaultRequest::new(kind, parse_peers("127.0.0.9").map_err(Error::msg)?);
-        let request = FaultRequest {
+        let request = ResolvedRequest::without_nodes(FaultRequest {
             name: "doctor-trial".parse().ok(),
             lifetime: Lifetime::Held,
             allow_lockout: true,
             allow_host_network: true,
             ..request
-        };
+        });
         let targets = std::slice::from_ref(place);
         let sockets = &mut Sockets::default();
         validate(&plan_fault(targets, &request, PlanOptions::default(), sockets, &|at, peer| look_up(&at.ns, peer))?)

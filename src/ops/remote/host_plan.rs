@@ -6,7 +6,7 @@ use crate::cluster::resolve_peer;
 use crate::error::Usage;
 use crate::fault::{
     Connections, Direction, Fault, FaultRequest, Host, Kind, Lifetime, Overrides, PartitionExtent, PeerSpec,
-    ResolvedPeer,
+    ResolvedPeer, ResolvedRequest,
 };
 use crate::inject::{Approved, NetnsTarget, PlanOptions, Sockets, block_inbound, look_up, plan_fault, plan_share};
 use crate::session::protocol::Part;
@@ -34,20 +34,22 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
         let overrides = Overrides { replace: true, ..Overrides::default() };
         return plan_share(&target, block_inbound(Vec::new(), Lifetime::Open), overrides, sockets);
     };
-    let request = FaultRequest {
-        allow_host_network: part.allow_host_network,
-        separate: part.separate,
-        left_to_others: part.left_to_others.clone(),
-        machines: part.machines.clone(),
-        ..request.clone()
-    };
+    let request =
+        FaultRequest { allow_host_network: part.allow_host_network, separate: part.separate, ..request.clone() };
     if !matches!(request.lifetime, Lifetime::Lease(_)) {
         bail!(Usage("a scheduled commit needs a lease".into()));
     }
     let partition = part.partition.filter(|extent| *extent != PartitionExtent::Unknown || resembles_share(&request));
     let (Some(_), Some(name)) = (partition, request.name.clone()) else {
-        let resolve = |target: &NetnsTarget, peer: &PeerSpec| resolve_peer(target, peer, request.kind.needs_port());
-        return plan_fault(&[target], &request, PlanOptions::default(), sockets, &resolve)
+        let needs_port = request.kind.needs_port();
+        let resolve = |target: &NetnsTarget, peer: &PeerSpec| resolve_peer(target, peer, needs_port);
+        let resolved = ResolvedRequest {
+            request,
+            machines: part.machines.clone(),
+            names_processes: false,
+            left_to_others: part.left_to_others.clone(),
+        };
+        return plan_fault(&[target], &resolved, PlanOptions::default(), sockets, &resolve)
             .map(Approved::for_controller);
     };
     let peers = request.peers.iter().map(|peer| look_up(&target.ns, peer)).collect::<Result<Vec<_>>>()?.concat();
@@ -56,7 +58,6 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
         partition,
         proto: request.proto,
         macs: part.macs.clone(),
-        hit_check: request.hit_check,
         ..block_inbound(peers, request.lifetime)
     };
     let approved = plan_share(&target, share, request.overrides(), sockets)?;

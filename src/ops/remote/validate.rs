@@ -13,8 +13,10 @@ use super::node_fault::{HELD_LEASE, RemotePart};
 use crate::cluster::Node;
 use crate::error::Usage;
 use crate::fault::partition::shares::is_routable;
-use crate::fault::{FaultRequest, LeftToOtherTargets, Lifetime, MacAddresses, Partition, PartitionRequest, PeerSpec};
-use crate::inject::{MemberFinder, check_remote_lockout, partition_faults};
+use crate::fault::{
+    FaultRequest, LeftToOtherTargets, Lifetime, MacAddresses, Partition, PartitionRequest, PeerSpec, ResolvedRequest,
+};
+use crate::inject::{check_remote_lockout, partition_faults};
 use crate::session::protocol::{Part, PrepareReply, Request};
 
 /// Includes the time for name lookups.
@@ -46,12 +48,14 @@ impl RemotePlan {
     }
 }
 
-pub(crate) fn prepare_fault(nodes: &[Node], request: &FaultRequest) -> Result<RemotePlan> {
-    let (lease, nodes, request) = (lease_for(request.lifetime)?, nodes.to_vec(), request.clone());
-    RemotePlan::new(lease, move || fault_parts(&nodes, &request, lease))
+pub(crate) fn prepare_fault(nodes: &[Node], resolved: ResolvedRequest) -> Result<RemotePlan> {
+    let lease = lease_for(resolved.request.lifetime)?;
+    let nodes = nodes.to_vec();
+    RemotePlan::new(lease, move || fault_parts(&nodes, &resolved, lease))
 }
 
-fn fault_parts(nodes: &[Node], request: &FaultRequest, lease: Duration) -> Result<Vec<RemotePart>> {
+fn fault_parts(nodes: &[Node], resolved: &ResolvedRequest, lease: Duration) -> Result<Vec<RemotePart>> {
+    let request = &resolved.request;
     let (mut hosts, mut namespaces) = (Host::connect_all(nodes)?, HashSet::new());
     hosts.retain(|host| namespaces.insert(host.hello.namespace.clone()));
     let allow_host_network = request.allow_host_network;
@@ -66,7 +70,7 @@ fn fault_parts(nodes: &[Node], request: &FaultRequest, lease: Duration) -> Resul
         separate,
         left_to_others,
         ignores_health_checks: true,
-        machines: request.machines.clone(),
+        machines: resolved.machines.clone(),
         macs: MacAddresses::default(),
     };
     let parts = divide(request, &hosts).into_iter().map(part);
@@ -109,8 +113,7 @@ fn partition_parts(
     let mut hosts = Host::connect_all(&nodes.iter().filter(needs_login).cloned().collect::<Vec<_>>())?;
     let found = |node: &Node| hosts.iter().find(|host| host.node == *node).map(|host| host.hello.facts());
     let facts: Vec<_> = nodes.iter().map(|node| node.facts(found(node).unwrap_or_default())).collect();
-    let mut faults =
-        partition_faults(request, partition, &facts, &vec![None; nodes.len()], &mut MemberFinder::default())?;
+    let mut faults = partition_faults(request, partition, &facts, &vec![None; nodes.len()])?;
     let separate = request.lifetime == Lifetime::Held && request.name.is_none() && !overrides.replace;
     for (_, share) in faults.iter_mut().filter(|_| separate) {
         share.name = free_name(&share.name, &hosts)?;

@@ -6,7 +6,9 @@
 //! | shares its namespace with a node that declares other addresses | its addresses |
 //! | has any other layout | the devices that have its addresses |
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 
 use anyhow::{Result, bail};
 
@@ -20,20 +22,29 @@ use crate::ops::targets::Targets;
 /// Every local program uses these addresses.
 const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
-/// Adds the ports of the nodes that stand for processes, and lists those that stand for machines. Returns notes on the
-/// other nodes that fail too.
-pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &mut FaultRequest) -> Result<Vec<Note>> {
+/// What the peers of a request stand for.
+#[derive(Default)]
+pub(super) struct Extent {
+    /// The nodes that stand for processes have their ports.
+    pub(super) peers: Arc<Vec<PeerSpec>>,
+    pub(super) names_processes: bool,
+    pub(super) machines: BTreeSet<String>,
+    /// Names the other nodes that fail too.
+    pub(super) notes: Vec<Note>,
+}
+
+pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &FaultRequest) -> Result<Extent> {
     let is_whole_node =
         |peer: &PeerSpec| peer.ports.is_none() && peer.name().is_some_and(|name| cluster.has_name(name));
     if request.kind.needs_port() || !request.peers.iter().any(is_whole_node) {
-        return Ok(Vec::new());
+        return Ok(Extent { peers: Arc::clone(&request.peers), ..Extent::default() });
     }
     let named = cluster.expand_peers(&request.peers)?;
     let whole_nodes: Vec<_> = named.iter().filter_map(|peer| whole_node(cluster, peer)).collect();
     let resolved = cluster.resolve(|other| whole_nodes.iter().any(|node| may_share_namespace(node, other)))?;
 
+    let mut extent = Extent::default();
     let mut peers = Vec::new();
-    let mut notes = Vec::new();
     for peer in named.iter().cloned() {
         let Some(node) = whole_node(cluster, &peer) else {
             peers.push(peer);
@@ -43,7 +54,7 @@ pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &mut FaultR
 
         // Protocol 5 cannot tell a remote host that ports stand for a process.
         if layout.is_process() && matches!(targets, Targets::Local(_)) {
-            request.names_processes = true;
+            extent.names_processes = true;
             peers.extend(cluster.with_current_ports(node)?.ports().into_iter().map(|port| at_port(&peer, port)));
             if layout.has_own_addresses() {
                 peers.push(peer);
@@ -51,13 +62,12 @@ pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &mut FaultR
             continue;
         }
         if layout.is_machine() {
-            request.machines.insert(node.name.clone());
+            extent.machines.insert(node.name.clone());
         }
-        notes.extend(layout.bystander_note(&whole_nodes));
+        extent.notes.extend(layout.bystander_note(&whole_nodes));
         peers.push(peer);
     }
-    request.peers = peers.into();
-    Ok(notes)
+    Ok(Extent { peers: peers.into(), ..extent })
 }
 
 /// `--with` matches addresses, so it selects a server on loopback only if that has its own address and connects from it.

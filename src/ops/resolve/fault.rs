@@ -7,14 +7,14 @@ use anyhow::Result;
 use super::{extent, lab_route};
 use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, Note, PeerSpec};
+use crate::fault::{FaultRequest, LeftToOtherTargets, Note, PeerSpec, ResolvedRequest};
 use crate::inject::{NetnsTarget, PlanOptions, Sockets, plan_fault};
 use crate::ops::nodes::context_of;
 use crate::ops::prepared::{Plans, Prepared};
 use crate::ops::remote;
 use crate::ops::targets::Targets;
 
-/// Resolves the peers, compiles the fault for each target and runs the safety checks. Changes nothing.
+/// Resolves the peers, compiles the fault for each target and runs the safety checks. Commits no rules.
 pub(crate) fn prepare_fault(
     cluster: &Arc<Cluster>,
     targets: Targets,
@@ -31,14 +31,19 @@ pub(crate) fn prepare_fault(
     }
 
     let remote_nodes = if let Targets::Remote(nodes) = &targets { &nodes[..] } else { &[] };
-    let mut request = request.clone();
     let mut context = context_of(cluster);
-    context.notes.extend(extent::check_with(cluster, &targets, &request)?);
-    context.notes.extend(extent::resolve(cluster, &targets, &mut request)?);
-    let request = substitute_nodes(cluster, &request, remote_nodes)?;
+    context.notes.extend(extent::check_with(cluster, &targets, request)?);
+    let extent = extent::resolve(cluster, &targets, request)?;
+    context.notes.extend(extent.notes);
+    let resolved = ResolvedRequest {
+        request: substitute_nodes(cluster, FaultRequest { peers: extent.peers, ..request.clone() }, remote_nodes)?,
+        machines: extent.machines,
+        names_processes: extent.names_processes,
+        left_to_others: LeftToOtherTargets::default(),
+    };
 
     let plans = match targets {
-        Targets::Remote(nodes) => Plans::Remote(remote::prepare_fault(&nodes, &request)?),
+        Targets::Remote(nodes) => Plans::Remote(remote::prepare_fault(&nodes, resolved)?),
         Targets::Local(targets) => {
             // A flap runs on its own thread, and two threads cannot share a netlink socket.
             let sockets = if options.flap.is_some() { &mut Sockets::default() } else { sockets };
@@ -46,7 +51,7 @@ pub(crate) fn prepare_fault(
                 resolve_peer(target, peer, request.kind.needs_port())
                     .map_err(|error| suggest_nodes(error, cluster.nodes()))
             };
-            let approved = plan_fault(&targets, &request, options, sockets, &resolve)?;
+            let approved = plan_fault(&targets, &resolved, options, sockets, &resolve)?;
             for plan in approved.plans() {
                 context.notes.extend(lab_route::note(&plan.place, &plan.fault.peers)?.map(Note::gap));
             }
@@ -57,9 +62,9 @@ pub(crate) fn prepare_fault(
 }
 
 /// Replaces the names of nodes and groups by their addresses.
-fn substitute_nodes(cluster: &Cluster, request: &FaultRequest, remote_nodes: &[Node]) -> Result<FaultRequest> {
+fn substitute_nodes(cluster: &Cluster, request: FaultRequest, remote_nodes: &[Node]) -> Result<FaultRequest> {
     if request.peers_and_filters().all(|peer| peer.name().is_none()) {
-        return Ok(request.clone());
+        return Ok(request);
     }
     let peers = cluster.expand_peers(&request.peers)?;
     let with = cluster.expand_peers(&request.with)?;
@@ -67,5 +72,5 @@ fn substitute_nodes(cluster: &Cluster, request: &FaultRequest, remote_nodes: &[N
     let mut substituted = cluster.substitute_nodes(&[&peers[..], &with, &request.except].concat(), remote_nodes)?;
     let except = substituted.split_off(peers.len() + with.len());
     let with = substituted.split_off(peers.len());
-    Ok(FaultRequest { peers: substituted.into(), with, except, ..request.clone() })
+    Ok(FaultRequest { peers: substituted.into(), with, except, ..request })
 }

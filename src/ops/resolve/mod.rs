@@ -65,7 +65,7 @@ impl Injection {
             }
             Subject::Partition(request) => {
                 let sides = resolve_sides(cluster, request)?;
-                let request = PartitionRequest { sides, hit_check: options.hit_check, ..request.clone() };
+                let request = PartitionRequest { sides, ..request.clone() };
                 prepare_partition(cluster, &request, self.flap, options, sockets)
             }
         }
@@ -82,7 +82,6 @@ impl Injection {
         let targets =
             if options.is_step { Targets::of_step(cluster, selectors)? } else { Targets::open(cluster, selectors)? };
 
-        request.hit_check = options.hit_check;
         if let Targets::Remote(_) = targets {
             if let Some(feature) = options.local_only {
                 targets.require_local(feature)?;
@@ -90,7 +89,7 @@ impl Injection {
             request.lifetime = options.lifetime_on_remote_nodes(request.lifetime);
         }
 
-        let plan_options = PlanOptions { dry_run: options.dry_run, flap: self.flap };
+        let plan_options = PlanOptions { dry_run: options.dry_run, flap: self.flap, hit_check: options.hit_check };
         match prepare_fault(cluster, targets, &request, plan_options, sockets) {
             // The suggestion is a command line.
             Err(error) if !options.is_step => Err(suggest_container(error, &request)),

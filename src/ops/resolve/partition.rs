@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use crate::cluster::{Cluster, Evidence, HEALTH_TIMEOUT, Node, Presence, Question, ResolvedNode, check_health};
 use crate::error::Usage;
 use crate::fault::{FlapSchedule, Note, Partition, PartitionExtent, PartitionRequest, Sides, Split};
-use crate::inject::{FaultContext, NetnsTarget, Sockets, plan_partition, read, unblocked_ports_note};
+use crate::inject::{FaultContext, NetnsTarget, PlanOptions, Sockets, plan_partition, read, unblocked_ports_note};
 use crate::linux::netlink::nft::Nft;
 use crate::ops::nodes::context_of;
 use crate::ops::prepared::{Plans, Prepared};
@@ -15,7 +15,7 @@ use crate::ops::remote;
 use crate::ops::request::PrepareOptions;
 use crate::ops::targets::not_remote;
 
-/// Compiles the partition for each namespace and runs the safety checks. Changes nothing.
+/// Compiles the partition for each namespace and runs the safety checks. Commits no rules.
 pub(in crate::ops) fn prepare_partition(
     cluster: &Arc<Cluster>,
     request: &PartitionRequest,
@@ -75,7 +75,8 @@ pub(in crate::ops) fn prepare_partition(
         let targets: Vec<_> = local.iter().map(ResolvedNode::target).collect();
         // A flap runs on its own thread, and two threads cannot share a netlink socket.
         let sockets = if flap.is_some() { &mut Sockets::default() } else { sockets };
-        Plans::Local(plan_partition(request, &partition, &facts, &targets, options.dry_run, sockets)?)
+        let options = PlanOptions { dry_run: options.dry_run, flap, hit_check: options.hit_check };
+        Plans::Local(plan_partition(request, &partition, &facts, &targets, options, sockets)?)
     };
     let context = FaultContext { partition: Some(partition), left_out, notes, ..context_of(cluster) };
     Ok(Prepared { plans, flap, replaces: request.overrides.replace, context })

@@ -80,7 +80,7 @@ impl<'a> Invocation<'a> {
         }
 
         let (mut fault, mut signals) = self.inject(HeldUntil::ProcessExits)?;
-        if !self.args.hold && self.injection.flap.is_none() {
+        if !self.is_held() {
             return Ok(ExitCode::SUCCESS);
         }
 
@@ -107,11 +107,18 @@ impl<'a> Invocation<'a> {
     fn hit_check(&self) -> HitCheck {
         if self.command.is_some() && self.args.at.is_none() {
             HitCheck::Required
-        } else if self.args.lifetime() != Lifetime::Open {
+        } else if self.args.lifetime() == Lifetime::Open {
+            HitCheck::Off
+        } else if self.is_held() {
             HitCheck::Reported
         } else {
-            HitCheck::Off
+            HitCheck::Recorded
         }
+    }
+
+    /// Whether this process stays until the fault ends.
+    fn is_held(&self) -> bool {
+        self.command.is_some() || self.args.hold || self.injection.flap.is_some()
     }
 
     fn prepare(&self) -> Result<Prepared> {

@@ -161,7 +161,13 @@ impl Closer<'_> {
         if is_first && !snapshot.connections()?.any(is_new_with_data) {
             return Ok(planned.clone());
         }
-        Ok(processes::find(snapshot, &fault.peers, &facts.here)?.sockets)
+        match &self.plan.moved_servers {
+            Some(moved) => {
+                let known: Vec<_> = self.plan.peer_pids.iter().copied().chain(moved.processes()).collect();
+                processes::current_sockets(snapshot, &fault.peers, &facts.here, &known)
+            }
+            None => Ok(processes::find(snapshot, &fault.peers, &facts.here)?.sockets),
+        }
     }
 
     fn remove_spared(&self, endings: &mut Vec<Ending>, connections: &[Socket]) {

@@ -36,7 +36,10 @@ impl LeakWatch {
 
     /// Call this once a steady fault has closed its connections.
     pub(in crate::inject) fn start(&self, plan: &FaultPlan, surroundings: &Surroundings) {
-        if let Some(baseline) = self.baseline(plan, surroundings) {
+        if plan.has_rules()
+            && plan.fault.hit_check.is_judged()
+            && let Some(baseline) = self.baseline(plan, surroundings)
+        {
             self.steady.get_or_init(|| baseline);
         }
     }

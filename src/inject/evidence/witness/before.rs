@@ -51,7 +51,7 @@ impl BeforeCommit {
 /// Whether the fault gets a verdict, and its rules can reset a connection.
 fn can_reset(plan: &FaultPlan) -> bool {
     let resets = matches!(plan.fault.kind, Kind::DeadProcess(_) | Kind::Rebooted | Kind::Unreachable(_));
-    resets && plan.fault.hit_check != HitCheck::Off
+    resets && plan.fault.hit_check.is_judged()
 }
 
 /// The start of the search reports sockets that cannot be listed.

@@ -28,7 +28,7 @@ pub(in crate::inject) use self::judge::{Activity, Recording};
 use self::judge::{Observations, Start};
 pub(crate) use self::name::Witness;
 pub(crate) use self::readers::UnreadCloses;
-use crate::fault::{HitCheck, Kind};
+use crate::fault::Kind;
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
 use crate::linux::netlink::nft::Nft;
@@ -60,7 +60,7 @@ impl BeforeCommit {
         surroundings: &Surroundings,
         activity: Activity,
     ) -> WitnessSearch {
-        if !plan.has_rules() || plan.fault.hit_check == HitCheck::Off {
+        if !plan.has_rules() || !plan.fault.hit_check.is_judged() {
             return WitnessSearch::default();
         }
         let start = read::start(plan, surroundings, activity, self.live_senders);

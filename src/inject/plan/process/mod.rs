@@ -16,7 +16,7 @@ mod nearby;
 mod remote;
 mod traffic;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
 use anyhow::Result;
@@ -28,6 +28,7 @@ use crate::fault::{
     Fault, FaultRequest, Kind, NetnsFacts, Note, Ports, ProgramSockets, Proto, ResolvedPeer, SocketOwner,
     list_peer_names, named, short_list,
 };
+use crate::id::Inode;
 use crate::inject::netns::processes::{self, Listener, Processes, implied};
 use crate::inject::read::nftables::Nftables;
 use crate::linux::netlink::sockets::{Protocol, Socket, TcpState};
@@ -51,20 +52,17 @@ const MAX_QUEUE: u32 = 65_536;
 pub(super) fn include(
     namespace: Namespace,
     request: &FaultRequest,
-    moved: Option<ProgramSockets>,
+    may_move: bool,
     fault: &mut Fault,
     facts: &mut NetnsFacts,
     notes: &mut Vec<Note>,
 ) -> Result<Processes> {
-    if !request.is_about_processes() {
-        return Ok(Processes::default());
-    }
     let Namespace { snapshot, nftables, .. } = namespace;
     let processes = processes::find(snapshot, &fault.peers, &facts.here)?;
 
     let mut step = Step { snapshot, nftables, explicit: request.connects_to.as_deref(), fault, facts, notes };
     step.include_listening_ports(&processes);
-    step.include_local(&processes, moved)?;
+    step.include_local(&processes, may_move)?;
     step.include_remote()?;
     step.include_hang()?;
     Ok(processes)
@@ -93,10 +91,12 @@ impl Step<'_> {
     }
 
     /// Covers the outgoing connections of the processes in this namespace.
-    fn include_local(&mut self, processes: &Processes, moved: Option<ProgramSockets>) -> Result<()> {
+    fn include_local(&mut self, processes: &Processes, may_move: bool) -> Result<()> {
         if matches!(self.fault.kind, Kind::Slow(_)) {
             self.notes.push(Note::gap(NOT_SLOWED));
-        } else if let Some(program) = moved {
+        } else if may_move && processes.lack_own_cgroup() {
+            // The cgroups and tags are known only after the move.
+            let program = ProgramSockets::default();
             let connects_out = self.connects_out(processes)?;
             let wildcards = processes.wildcards.clone();
             self.facts.processes = Some(SocketOwner::Moved { program, connects_out, wildcards });
@@ -110,11 +110,7 @@ impl Step<'_> {
                 "other processes of {service} are not affected; use the peer {peer} to include them"
             )));
         }
-        // These kinds close the connections instead.
-        if !matches!(self.fault.kind, Kind::DeadProcess(_) | Kind::Rebooted) {
-            self.include_open_connections(processes)?;
-        }
-        Ok(())
+        include_open_connections(self.snapshot, &processes.sockets, self.fault)
     }
 
     /// Whether the processes have a connection that they have opened, or a UDP socket.
@@ -177,21 +173,6 @@ impl Step<'_> {
         }
         if !decision.blocked.is_empty() {
             self.facts.processes = Some(SocketOwner::SharedUsers(users.ids_in_rules.clone(), decision.blocked));
-        }
-        Ok(())
-    }
-
-    /// Names the local ends of the processes' outgoing connections, because a socket keeps the cgroup and the user that
-    /// it was opened with.
-    fn include_open_connections(&mut self, processes: &Processes) -> Result<()> {
-        if self.fault.proto == Proto::Udp || processes.sockets.is_empty() {
-            return Ok(());
-        }
-        for Socket { local, inode, .. } in self.snapshot.connections()? {
-            let is_served = || processes.serve.iter().any(|served| served.names(local.ip(), local.port()));
-            if processes.sockets.contains(inode) && !is_served() {
-                self.fault.peers.push(implied(*local));
-            }
         }
         Ok(())
     }
@@ -304,6 +285,25 @@ impl Step<'_> {
             )));
         }
     }
+}
+
+/// Names the local ends of the outgoing connections among these `sockets` of the peers' processes, because a socket keeps
+/// the cgroup and the user that it was opened with.
+pub(in crate::inject) fn include_open_connections(
+    snapshot: &Snapshot,
+    sockets: &HashSet<Inode>,
+    fault: &mut Fault,
+) -> Result<()> {
+    let closes_them = matches!(fault.kind, Kind::DeadProcess(_) | Kind::Rebooted);
+    if closes_them || fault.proto == Proto::Udp || sockets.is_empty() {
+        return Ok(());
+    }
+    for Socket { local, inode, .. } in snapshot.connections()? {
+        if sockets.contains(inode) && !fault.peers.iter().any(|peer| peer.names(local.ip(), local.port())) {
+            fault.peers.push(implied(*local));
+        }
+    }
+    Ok(())
 }
 
 /// Removes the entries of these peers' hosts from `connects_to`, and returns their ports.

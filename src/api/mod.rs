@@ -327,7 +327,8 @@ impl Fault {
         }
         let parsed =
             |lists: &[Result<_, String>]| lists.iter().cloned().collect::<Result<Vec<Vec<_>>, _>>().map_err(Usage);
-        let (peers, except) = (parsed(&self.peers)?.concat(), parsed(&self.except)?.concat());
+        let peers = parsed(&self.peers)?.concat();
+        let except = parsed(&self.except)?.concat();
         let name = self.name.as_ref().map(|name| name.parse::<Name>()).transpose().map_err(Usage)?;
         Ok(FaultRequest { peers: peers.into(), except, name, ..self.request.clone() }.with_default_ports())
     }

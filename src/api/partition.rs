@@ -117,7 +117,9 @@ impl<'a> Partition<'a> {
     }
 
     fn plan(&self, lifetime: Lifetime) -> anyhow::Result<(Approved, Vec<PartitionNamespace>)> {
-        let (mut nodes, mut targets, mut groups) = (Vec::<NodeFacts>::new(), Vec::new(), Vec::new());
+        let mut nodes = Vec::<NodeFacts>::new();
+        let mut targets = Vec::new();
+        let mut groups = Vec::new();
         for group in &self.groups {
             let mut names = Vec::new();
             for netns in group {

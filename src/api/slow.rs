@@ -78,7 +78,9 @@ impl SlowLink {
 
     pub(super) fn shape(self) -> Result<Shape, String> {
         let parse = |percent: f64| percent.to_string().parse::<Percent>();
-        let (reorder, duplicate, corrupt) = (parse(self.reorder)?, parse(self.duplicate)?, parse(self.corrupt)?);
+        let reorder = parse(self.reorder)?;
+        let duplicate = parse(self.duplicate)?;
+        let corrupt = parse(self.corrupt)?;
         Ok(Shape { reorder, duplicate, corrupt, ..self.shape })
     }
 }

@@ -158,7 +158,8 @@ impl Guard {
     }
 
     fn send(&self, message: Message) -> Result<()> {
-        let (mut helper, line) = (self.lock(), serde_json::to_string(&message)? + "\n");
+        let mut helper = self.lock();
+        let line = serde_json::to_string(&message)? + "\n";
         message.apply(&mut helper.pending);
         let pipe = helper.pipe.as_mut().context("the cleanup process has exited")?;
         pipe.write_all(line.as_bytes()).context("the cleanup process has exited")

@@ -100,7 +100,9 @@ impl Job {
         Privilege::of_caller_if(script.as_caller)?.apply(shell.stdin(Stdio::piped()));
         let mut child = spawn(&mut shell).context("cannot run sh")?;
         let mut stdin = child.stdin.take().context("cannot open the command's stdin")?;
-        let (guard, cleanup, started) = (guard.cloned(), cleanup(ProcessId::of_child(&child)), Instant::now());
+        let guard = guard.cloned();
+        let cleanup = cleanup(ProcessId::of_child(&child));
+        let started = Instant::now();
         if let Some(guard) = &guard {
             guard.add(cleanup.clone())?;
         }

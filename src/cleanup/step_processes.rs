@@ -88,7 +88,8 @@ impl Errors {
 
 /// Executes the [`CleanupAction::EndSteps`] among `actions`. All local processes share one grace period.
 pub(crate) fn end(actions: &[CleanupAction], cancel: &CancelToken) -> Errors {
-    let (mut local, mut remote) = (Local::default(), Vec::new());
+    let mut local = Local::default();
+    let mut remote = Vec::new();
     for action in actions {
         match action {
             CleanupAction::EndSteps(StepProcesses::Session(leader)) => local.sessions.extend([*leader]),

@@ -21,7 +21,8 @@ pub(super) struct Watchdog {
 impl Watchdog {
     /// Kills the child's process group if the child is still running at `deadline`.
     pub(super) fn start(child: &Child, deadline: Instant) -> Result<Self> {
-        let (pid, (stop, stopped)) = (Pid::from_raw(child.id().cast_signed()), channel());
+        let pid = Pid::from_raw(child.id().cast_signed());
+        let (stop, stopped) = channel();
         let thread = start(move || {
             let waited = stopped.recv_timeout(deadline.saturating_duration_since(Instant::now()));
             if waited != Err(RecvTimeoutError::Timeout) || !is_alive(pid) {

@@ -49,7 +49,8 @@ impl Command {
             return Ok(None);
         };
         check_program(&args.command)?;
-        let (program, arguments) = (program.clone(), arguments.to_vec());
+        let program = program.clone();
+        let arguments = arguments.to_vec();
         let privilege = privilege(args.user.as_deref(), args.privileged)?;
         // On a shared terminal, an unprivileged command could inject input into the calling root shell.
         let own_session = args.user.is_some() || (privilege.user().is_some() && is_on_terminal_of_root());

@@ -87,7 +87,8 @@ pub(super) fn spawn(
 /// Sends the request, and calls `prepare` while `enter` waits in `wait_before_exec`.
 fn handshake(mut stream: UnixStream, request: &Request, prepare: impl FnOnce() -> Result<()>) -> Result<()> {
     // The PID only signals readiness here, because the socket's credentials already have it.
-    let (mut pid, proceed) = ([0; size_of::<i32>()], [0]);
+    let mut pid = [0; size_of::<i32>()];
+    let proceed = [0];
     stream.write_all((serde_json::to_string(request)? + "\n").as_bytes()).context(START_FAILURE)?;
     stream.read_exact(&mut pid).ok().context(START_FAILURE)?;
     prepare()?;

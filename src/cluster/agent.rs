@@ -37,7 +37,8 @@ pub(crate) fn wait_for_lab(lab: &str, made: &Made, cancelled: &AtomicBool) -> Re
         return Ok(made.start.elapsed());
     }
     let unhealthy = snapshot.views.iter().filter_map(|view| Some(format!("{}: {}", view.node, view.reason()?)));
-    let (unhealthy, logs) = (unhealthy.collect::<Vec<_>>().join(", "), lab::log_directory(lab));
+    let unhealthy = unhealthy.collect::<Vec<_>>().join(", ");
+    let logs = lab::log_directory(lab);
     bail!(
         "{}: timed out after {} s: {unhealthy}; see the logs in {}",
         advice(),

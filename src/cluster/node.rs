@@ -189,23 +189,28 @@ impl Node {
         let ports = check.as_ref().map(|check| check.driver().default_ports()).unwrap_or_default();
         let origin = |default: Option<u16>| if default.is_some() { PortOrigin::Default } else { PortOrigin::User };
         if check != self.check {
-            (self.check, self.peer_port, self.port_origins.peer) = (check, ports.peer, origin(ports.peer));
+            self.check = check;
+            self.peer_port = ports.peer;
+            self.port_origins.peer = origin(ports.peer);
         }
         self.client_port = client_port.or(ports.client);
         self.port_origins.client = origin(ports.client.filter(|_| client_port.is_none()));
         // Patroni and Redis Sentinel use one port for clients and peers.
         if ports.peer.is_some() && ports.peer == ports.client {
-            (self.peer_port, self.port_origins.peer) = (self.client_port, self.port_origins.client);
+            self.peer_port = self.client_port;
+            self.port_origins.peer = self.port_origins.client;
         }
     }
 
     /// Replaces default ports by those in the settings of a container.
     pub(super) fn declare_ports(&mut self, ports: SystemPorts) {
         if ports.client.is_some() {
-            (self.client_port, self.port_origins.client) = (ports.client, PortOrigin::Settings);
+            self.client_port = ports.client;
+            self.port_origins.client = PortOrigin::Settings;
         }
         if ports.peer.is_some() {
-            (self.peer_port, self.port_origins.peer) = (ports.peer, PortOrigin::Settings);
+            self.peer_port = ports.peer;
+            self.port_origins.peer = PortOrigin::Settings;
         }
     }
 

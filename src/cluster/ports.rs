@@ -109,7 +109,8 @@ impl PortFinder {
     }
 
     fn identify_ports(&mut self, check: &Check, namespace: &NamespaceListeners, neighbours: &[&Node]) {
-        let (mut node, origins) = (namespace.node.clone(), namespace.node.port_origins);
+        let mut node = namespace.node.clone();
+        let origins = namespace.node.port_origins;
         self.apply(&mut node);
         let claimed = neighbours.iter().filter(|other| other.port_origins.client == PortOrigin::User);
         let claimed: Vec<_> = claimed.map(|other| other.client_port).filter(|port| *port != node.client_port).collect();
@@ -134,7 +135,8 @@ impl PortFinder {
             self.other_server_pids
                 .extend(servers.iter().filter(|(_, other)| other != ports).map(|(other, _)| other.pid));
             self.apply(&mut node);
-            let (client, peer) = (server.bound(node.client_port), server.bound(node.peer_port));
+            let client = server.bound(node.client_port);
+            let peer = server.bound(node.peer_port);
             self.port_evidence.client_loopback = client.first().copied().filter(IpAddr::is_loopback);
             // The other addresses of the host may be those of other members.
             if namespace.is_on_host && server.is_own {

@@ -21,7 +21,8 @@ pub(crate) const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 impl Node {
     /// Starts a session without waiting for it.
     pub(crate) fn start_session(&self) -> Result<Client> {
-        let (command, node) = (command(self)?, self.clone());
+        let command = command(self)?;
+        let node = self.clone();
         log::debug!("{}: starting a session with {}", self.name, command.get_program().display());
         Client::start(command, move |status, stderr| explain_exit(&node, status, stderr))
     }
@@ -38,7 +39,8 @@ impl Node {
         let mut session = self.start_session()?;
         let hello: Hello = session.call(&Request::Hello { name: self.name.clone() }, timeout)?;
         if hello.protocol != PROTOCOL {
-            let (own, Hello { version, protocol, .. }) = (env!("CARGO_PKG_VERSION"), hello);
+            let own = env!("CARGO_PKG_VERSION");
+            let Hello { version, protocol, .. } = hello;
             bail!(Missing::new(format!(
                 "remote playdead {version} uses protocol {protocol}, but playdead {own} uses protocol {PROTOCOL}; \
                  install the same version on both hosts"

@@ -304,7 +304,8 @@ impl Cluster {
         let resolved = self.resolve(|node| is_peer(node) || (detects && users.contains(node)))?;
         let substitute = |peer: &PeerSpec| {
             let Some(found) = resolved.iter().find(|one| is_named(peer, &one.node)) else { return Ok(peer.clone()) };
-            let (name, addresses) = (found.node.name.clone(), self.last_known_addresses(&found.node.name));
+            let name = found.node.name.clone();
+            let addresses = self.last_known_addresses(&found.node.name);
             if addresses.is_empty() {
                 found.require_running()?;
                 bail!("node {name} has no unique address; set `addresses` in the nodes file");

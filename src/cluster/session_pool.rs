@@ -32,7 +32,8 @@ struct Sessions {
 impl Sessions {
     fn close(&mut self) {
         self.idle.clear();
-        (self.hello, self.generation) = (None, self.generation + 1);
+        self.hello = None;
+        self.generation = self.generation + 1;
     }
 }
 
@@ -70,7 +71,8 @@ impl SessionPool {
         drop(sessions);
         let (session, hello) = node.open_session(if is_retry { REPLY_TIMEOUT } else { LOGIN_TIMEOUT })?;
         let mut sessions = lock(&self.0);
-        (sessions.hello, sessions.last_facts) = (Some(hello.clone()), hello.facts());
+        sessions.hello = Some(hello.clone());
+        sessions.last_facts = hello.facts();
         sessions.idle.push(session);
         Ok(hello)
     }

@@ -128,7 +128,8 @@ fn parse_extent(kind: &str) -> Option<PartitionExtent> {
 
 impl fmt::Display for Meta {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (direction, proto) = (self.direction.name(), protocol(self.proto, self.connections));
+        let direction = self.direction.name();
+        let proto = protocol(self.proto, self.connections);
         let Self { digest, since, tables, .. } = self;
         let kind = if let Kind::Slow(_) = self.kind { Kind::Slow(Shape::default()) } else { self.kind };
         let suffix = self.kind_suffix();

@@ -290,7 +290,8 @@ impl FaultRequest {
         for peer in self.peers.iter() {
             let Some(net) = peer.net() else { continue };
             if !with.is_empty() && !with.iter().any(|with| same_family(net, *with)) {
-                let (text, family) = (&peer.text, if matches!(net, IpNet::V4(_)) { "IPv4" } else { "IPv6" });
+                let text = &peer.text;
+                let family = if matches!(net, IpNet::V4(_)) { "IPv4" } else { "IPv6" };
                 return Err(format!("peer {text} is {family}, but --with has no {family} address; add one"));
             }
         }
@@ -332,7 +333,8 @@ pub struct PartitionRequest {
 impl PartitionRequest {
     /// A two-way partition into these groups that lasts as long as this process.
     pub(crate) fn of_groups(groups: Vec<Vec<String>>) -> Self {
-        let (sides, overrides) = (Sides::Groups(groups), Overrides::default());
+        let sides = Sides::Groups(groups);
+        let overrides = Overrides::default();
         Self { sides, seed: 0, one_way: false, name: None, lifetime: Lifetime::Held, overrides, separate: false }
     }
 }

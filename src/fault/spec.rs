@@ -343,7 +343,8 @@ impl Fault {
             kind => kind,
         };
         let connects_to = if connects_to.is_empty() { String::new() } else { format!(" {connects_to:?}") };
-        let (direction, proto) = (self.direction.name(), protocol(self.proto, self.connections));
+        let direction = self.direction.name();
+        let proto = protocol(self.proto, self.connections);
         let unheard: Vec<_> = self.members.iter().map(|member| (&member.name, &member.unheard)).collect();
         let unheard = if unheard.is_empty() { String::new() } else { format!(" {unheard:?}") };
         let except: BTreeSet<_> = named(&self.except).iter().map(ToString::to_string).collect();

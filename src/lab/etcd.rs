@@ -177,7 +177,8 @@ pub(super) fn spawn(node: &Node) -> Result<Process> {
 /// Reads the program and its flags, one per line. Release 08086de stored only `flags`, and ran the etcd on the `PATH`.
 fn read_command(node: &Node) -> Result<String> {
     let read = |file: &Path| fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()));
-    let (command, flags) = (node.directory().join("command"), node.directory().join("flags"));
+    let command = node.directory().join("command");
+    let flags = node.directory().join("flags");
     if !command.exists() && flags.exists() {
         return Ok(format!("{}\n{}", find(None)?.display(), read(&flags)?));
     }
@@ -209,7 +210,8 @@ pub fn start(node: &Node) -> Result<ProcessId> {
     if let Some(process) = running(node)? {
         bail!("etcd is already running on {} (pid {})", node.name, process.pid);
     }
-    let (ns, process) = (node.namespace()?, spawn(node)?);
+    let ns = node.namespace()?;
+    let process = spawn(node)?;
     // Reads the kernel's socket list instead of connecting, so that no fault can interfere.
     let listens = || Snapshot::of(&ns).listening_ports().is_ok_and(|ports| ports.contains(&PEER_PORT));
     let is_done = wait_until(START_TIMEOUT, || !process.is_alive() || listens());

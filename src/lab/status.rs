@@ -38,7 +38,8 @@ pub fn status(lab: &str) -> Result<Vec<NodeStatus>> {
         let exists = node.namespace().is_ok();
         let plugged = ports.iter().find(|(name, _)| *name == node.name).map(|(_, plugged)| *plugged);
         let process = if node.role.is_etcd() && exists { etcd::running(&node)? } else { None };
-        let (pid, paused) = (process.map(|process| process.pid), process.is_some_and(|process| process.is_stopped()));
+        let pid = process.map(|process| process.pid);
+        let paused = process.is_some_and(|process| process.is_stopped());
         let etcd = node.role.is_etcd().then_some(EtcdStatus { pid, paused });
         Ok(NodeStatus { node, exists, plugged, etcd })
     });

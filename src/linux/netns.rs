@@ -332,7 +332,8 @@ fn mount_over_etc(directory: &Path) -> Result<()> {
     let none: Option<&Path> = None;
     for entry in directory.read_dir().with_context(|| format!("cannot read {}", directory.display()))? {
         let entry = entry?;
-        let (file, target) = (entry.path(), Path::new("/etc").join(entry.file_name()));
+        let file = entry.path();
+        let target = Path::new("/etc").join(entry.file_name());
         if target.exists() {
             hide_mounts_at(&target)?;
             mount(Some(&file), &target, none, MsFlags::MS_BIND, none)
@@ -357,7 +358,8 @@ fn hide_mounts_at(path: &Path) -> Result<()> {
 /// Mounts copies over the files in `/etc`. The copies exist only in this mount namespace.
 fn mount_copies(files: &[(&'static str, Vec<u8>)]) -> Result<()> {
     // No other program mounts anything there.
-    let (none, scratch): (Option<&Path>, _) = (None, Path::new("/usr"));
+    let none: Option<&Path> = None;
+    let scratch = Path::new("/usr");
     hide_mounts_at(scratch)?;
     mount(none, scratch, Some("tmpfs"), MsFlags::empty(), none)
         .context("cannot mount a tmpfs for the container's /etc files")?;

@@ -69,7 +69,9 @@ impl<R: Read> Read for Masked<R> {
 }
 
 fn mask_bytes(text: &[u8]) -> Vec<u8> {
-    let (mut masked, mut copied, mut at) = (Vec::with_capacity(text.len()), 0, 0);
+    let mut masked = Vec::with_capacity(text.len());
+    let mut copied = 0;
+    let mut at = 0;
     while at < text.len() {
         let secret = match text[at] {
             b':' if text[at..].starts_with(b"://") => in_url(text, at),
@@ -85,7 +87,8 @@ fn mask_bytes(text: &[u8]) -> Vec<u8> {
         {
             masked.extend_from_slice(&text[copied..secret.start]);
             masked.extend_from_slice(MASK);
-            (copied, at) = (secret.end, secret.end);
+            copied = secret.end;
+            at = secret.end;
         }
     }
     masked.extend_from_slice(&text[copied..]);
@@ -121,7 +124,8 @@ fn in_go_dsn(text: &[u8], first: usize, at: usize) -> Option<Range<usize>> {
 
 /// `Authorization: SCHEME SECRET` or `X-Api-Key: SECRET`.
 fn in_header(text: &[u8], colon: usize) -> Option<Range<usize>> {
-    let (name, first) = (name_before(text, colon), skip(text, colon + 1, is_blank));
+    let name = name_before(text, colon);
+    let first = skip(text, colon + 1, is_blank);
     if !has_suffix(name, "authorization") {
         let is_header = name.get(..2).is_some_and(|start| is_named(start, "x-"));
         return is_header.then(|| secret_of(name, text, || value(text, first, None))).flatten();
@@ -196,7 +200,8 @@ fn value(text: &[u8], start: usize, open_quote: Option<u8>) -> Range<usize> {
     };
     let own_quote = quote_at(text, start).filter(|quote| open_quote.as_slice() != *quote);
     let start = start + own_quote.map_or(0, <[u8]>::len);
-    let (mut quote, mut at) = (own_quote.unwrap_or(open_quote.as_slice()), start);
+    let mut quote = own_quote.unwrap_or(open_quote.as_slice());
+    let mut at = start;
     while at < text.len() && text[at] != b'\n' {
         let closes = if quote.is_empty() { quote_at(text, at) } else { text[at..].starts_with(quote).then_some(quote) };
         match closes {

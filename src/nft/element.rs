@@ -51,7 +51,8 @@ pub struct ElementBounds {
 
 impl ElementBounds {
     fn new(first: ElementKey, last: ElementKey) -> Self {
-        let (mut bytes, is_range) = ([0; 2 * MAX_RANGE_KEY_BYTES], first != last);
+        let mut bytes = [0; 2 * MAX_RANGE_KEY_BYTES];
+        let is_range = first != last;
         bytes[..first.len.into()].copy_from_slice(first.as_bytes());
         if is_range {
             bytes[MAX_RANGE_KEY_BYTES..][..last.len.into()].copy_from_slice(last.as_bytes());
@@ -73,7 +74,8 @@ pub struct ElementKey {
 
 impl ElementKey {
     fn new(fields: &[&[u8]]) -> Self {
-        let (mut bytes, mut len) = ([0; MAX_KEY_BYTES], 0);
+        let mut bytes = [0; MAX_KEY_BYTES];
+        let mut len = 0;
         for field in fields {
             bytes[len..][..field.len()].copy_from_slice(field);
             len += if fields.len() > 1 { field.len().next_multiple_of(4) } else { field.len() };

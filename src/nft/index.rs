@@ -41,7 +41,8 @@ impl TableIndex {
         match marked(table) {
             Some((name, comment)) if table.family == Family::Inet as u8 => {
                 let bounds = table.bounds.as_ref().and_then(|bounds| bounds.parse().ok());
-                let (meta, has_owner) = (comment.parse().ok(), table.owner.is_some());
+                let meta = comment.parse().ok();
+                let has_owner = table.owner.is_some();
                 self.faults.insert(table.name.clone(), FaultSummary { name, meta, has_owner, bounds });
             }
             Some(_) => {}

@@ -147,7 +147,8 @@ fn target_set(name: &'static str, ip: Ip, key: Vec<Key>, targets: &[ResolvedPeer
         let is_short = ports.last - ports.first < MAX_SINGLE_PORTS;
         let single = (ports.first..=ports.last).filter(|_| is_short).map(|port| (port, port));
         for (first, last) in single.chain((!is_short).then_some((ports.first, ports.last))) {
-            let (first, last) = (first.to_be_bytes(), last.to_be_bytes());
+            let first = first.to_be_bytes();
+            let last = last.to_be_bytes();
             for proto in protos {
                 add(Element::range(&[first_address, &[*proto], &first], &[last_address, &[*proto], &last]));
             }
@@ -243,7 +244,8 @@ pub fn read_back(first: &[u8], last: &[u8], label: Option<String>) -> Option<Res
         16 | 24 => 16,
         _ => return None,
     };
-    let (from, to) = (first.get(..address_len)?, last.get(..address_len)?);
+    let from = first.get(..address_len)?;
+    let to = last.get(..address_len)?;
     let net = IpNet::new(read_address(from)?, u8::try_from(common_bits(from, to)).ok()?).ok()?;
     // The port follows the address and the protocol.
     let port = |key: &[u8]| Some(u16::from_be_bytes(*key.get(address_len + 4..)?.first_chunk()?));
@@ -298,7 +300,8 @@ mod tests {
             let key = vec![Ip::V4.daddr(), Key::L4proto, Key::Dport];
             let set = target_set("ports4", Ip::V4, key, std::slice::from_ref(&target), &[6]).unwrap();
             // A short range has one element per port.
-            let (first, last) = (set.elements[0].first(), set.elements.last().unwrap().last());
+            let first = set.elements[0].first();
+            let last = set.elements.last().unwrap().last();
             let read = read_back(first.as_bytes(), last.as_bytes(), None);
             prop_assert_eq!(read, Some(target));
         }

@@ -104,7 +104,8 @@ struct ElementText<'a> {
 impl Display for ElementText<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Element { timeout, comment, .. } = self.element;
-        let (first, last) = (&self.element.first(), &self.element.last());
+        let first = &self.element.first();
+        let last = &self.element.last();
         let mut offset = 0;
         for kind in self.key.iter().map(Key::kind) {
             f.write_str(if offset == 0 { "" } else { " . " })?;

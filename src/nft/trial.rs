@@ -24,7 +24,8 @@ pub fn write_trial() -> Ruleset {
 
 /// Accepted only if the kernel has the feature. Each trial has its own table name, so that all fit in one transaction.
 pub fn feature_trial(feature: Feature) -> Ruleset {
-    let (input, accept) = (Hook::Input(FIRST), Stmt::Do(Verdict::Accept));
+    let input = Hook::Input(FIRST);
+    let accept = Stmt::Do(Verdict::Accept);
     let (family, hook, stmt) = match feature {
         Feature::Egress => (Family::Netdev, Hook::Egress(FIRST, vec!["lo".into()]), Stmt::RedirectToLo),
         Feature::Owner => (Family::Inet, input, accept),

@@ -169,7 +169,8 @@ fn elsewhere_notes(elsewhere: &[(NetnsSelector, ActiveFault)]) -> Vec<String> {
 fn heal_remote(nodes: &[Node], request: &HealRequest) -> HealReport {
     let request = HealRequest { among_others: true, ..request.clone() };
     let (replies, errors) = call_all::<HealReport>(nodes, &Operation::Heal(&request), LOGIN_TIMEOUT + request.wait);
-    let (mut report, mut unknown) = (HealReport { errors, ..HealReport::default() }, BTreeMap::<_, Vec<_>>::new());
+    let mut report = HealReport { errors, ..HealReport::default() };
+    let mut unknown = BTreeMap::<_, Vec<_>>::new();
     for reply in replies {
         report.healed.extend(reply.document.healed);
         report.notes.extend(reply.notes);

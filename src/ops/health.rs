@@ -38,7 +38,8 @@ struct EtcdWatch {
 impl EtcdWatch {
     fn new(target: NetnsTarget, members: &EtcdMembers, timeout: Duration) -> Result<Self> {
         let contacts: Vec<_> = members.contacts.iter().map(String::as_str).collect();
-        let (etcd, which) = (EtcdCluster::discover_any(&target.ns, &contacts)?, members.which);
+        let etcd = EtcdCluster::discover_any(&target.ns, &contacts)?;
+        let which = members.which;
         let routes = EtcdRoutes::new(&contacts);
         Ok(Self { selected: etcd.select(which)?, etcd, routes, which, target, timeout, is_first_check: true })
     }

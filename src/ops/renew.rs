@@ -31,7 +31,8 @@ impl RenewReport {
 }
 
 pub(crate) fn renew(scope: SearchTargets, request: &RenewRequest) -> Result<RenewReport> {
-    let (name, mut report) = (&request.name, RenewReport::new(request));
+    let name = &request.name;
+    let mut report = RenewReport::new(request);
     if let Some(nodes) = scope.remote_nodes() {
         let mut nodes = nodes.to_vec();
         if matches!(scope, SearchTargets::AllNodes(_)) {

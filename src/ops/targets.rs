@@ -170,7 +170,8 @@ impl SearchSelector {
 }
 
 fn running_nodes(cluster: &Cluster, source: &str) -> Result<(SearchTargets, Skipped)> {
-    let (mut selectors, mut skipped) = (Vec::new(), Skipped::default());
+    let mut selectors = Vec::new();
+    let mut skipped = Skipped::default();
     let optional = cluster.resolve(|node| node.is_optional() && node.via().is_none())?;
     for node in cluster.nodes() {
         let name = &node.name;

@@ -52,7 +52,9 @@ impl Echo {
 
     /// Type and code of an ICMP error about a request of ours.
     pub(super) fn error_about_ours(&self, icmp: &[u8]) -> Option<(u8, u8)> {
-        let (kind, code, quoted) = (*icmp.first()?, *icmp.get(1)?, icmp.get(8..)?);
+        let kind = *icmp.first()?;
+        let code = *icmp.get(1)?;
+        let quoted = icmp.get(8..)?;
         let is_error = if self.v6 { kind < FIRST_INFORMATION_V6 } else { ERRORS_V4.contains(&kind) };
         let about = if self.v6 { quoted.get(IPV6_HEADER..)? } else { behind_ipv4_header(quoted) };
         (is_error && self.is_ours(about)).then_some((kind, code))

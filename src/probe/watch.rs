@@ -72,7 +72,8 @@ impl<'a> Watch<'a> {
 }
 
 fn watch(opened: Opened, gate: &Arc<Gate>, how: &Options) -> Result<JoinHandle<Result<Ended>>> {
-    let (gate, how) = (Arc::clone(gate), how.clone());
+    let gate = Arc::clone(gate);
+    let how = how.clone();
     let thread = thread::Builder::new().name("probe".into()).spawn(move || opened.watch(&gate, &how))?;
     Ok(thread)
 }

@@ -21,7 +21,8 @@ pub(super) struct Excerpts {
 impl Excerpts {
     /// Reads the end of `saved`, which is the file `name` of the record.
     pub(super) fn add(&mut self, step: &str, name: &str, mut saved: &File) -> io::Result<()> {
-        let (omitted, mut end) = (saved.metadata()?.len().saturating_sub(MAX_EXCERPT_BYTES), Vec::new());
+        let omitted = saved.metadata()?.len().saturating_sub(MAX_EXCERPT_BYTES);
+        let mut end = Vec::new();
         saved.seek(SeekFrom::Start(omitted))?;
         saved.take(MAX_EXCERPT_BYTES).read_to_end(&mut end)?;
         let notice = if omitted > 0 { format!("[first {omitted} bytes omitted; see {name}]\n") } else { String::new() };
@@ -55,7 +56,8 @@ mod tests {
 
     #[test]
     fn only_the_latest_excerpts_are_kept_and_attempts_count_once() {
-        let (mut saved, mut excerpts) = (unnamed_file().unwrap(), Excerpts::default());
+        let mut saved = unnamed_file().unwrap();
+        let mut excerpts = Excerpts::default();
         saved.write_all(&vec![b'x'; 1 << 16]).unwrap();
         for step in (1..=129).chain([129; 200]) {
             excerpts.add(&step.to_string(), &format!("output/{step}.txt"), &saved).unwrap();

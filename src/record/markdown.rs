@@ -38,7 +38,8 @@ fn longest_backtick_run(text: &str) -> usize {
 
 fn code(text: &str) -> String {
     let longest_run = longest_backtick_run(text);
-    let (fence, padding) = ("`".repeat(longest_run + 1), if longest_run > 0 { " " } else { "" });
+    let fence = "`".repeat(longest_run + 1);
+    let padding = if longest_run > 0 { " " } else { "" };
     format!("{fence}{padding}{}{padding}{fence}", text.replace('\n', " "))
 }
 

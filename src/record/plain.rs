@@ -33,7 +33,8 @@ pub(crate) fn cut(text: &str, most: usize) -> String {
     let tail: String = text.chars().skip(len - most / 4).collect();
     let head_end = head.rfind(' ').map(|blank| blank + 1).filter(|end| head.len() - end <= WORD_SLACK);
     let tail_start = tail.find(' ').filter(|start| *start <= WORD_SLACK);
-    let (head_end, tail_start) = (head_end.unwrap_or(head.len()), tail_start.unwrap_or(0));
+    let head_end = head_end.unwrap_or(head.len());
+    let tail_start = tail_start.unwrap_or(0);
     format!("{}\u{2026}{}", &head[..head_end], &tail[tail_start..])
 }
 

@@ -165,7 +165,8 @@ impl RoundReport {
         let source = self.failover_to.or(self.moved_to);
         let has_fault = self.packets.is_some();
         let roles = self.roles.iter().map(|(role, nodes)| format!("{role} = {}", nodes.join(", ")));
-        let (idle, line) = (self.idle_connections, self.failover_line.as_ref());
+        let idle = self.idle_connections;
+        let line = self.failover_line.as_ref();
         let remarks = [
             (is_passed && self.hung)
                 .then(|| format!("{hung} hung until the heal; --notice-within would fail this round")),

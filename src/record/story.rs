@@ -158,11 +158,16 @@ impl<'a> Story<'a> {
     }
 
     fn add(&mut self, stamped: &'a Stamped, step: Option<usize>) {
-        let (ms, id) = (stamped.ms, stamped.step.as_deref());
+        let ms = stamped.ms;
+        let id = stamped.step.as_deref();
         match &stamped.event {
             Event::Start { scenario, about, seed, replay, nodes, plan, .. } => {
                 self.replay = replay.as_deref();
-                (self.name, self.about, self.seed, self.nodes, self.plan) = (scenario, about, *seed, nodes, plan);
+                self.name = scenario;
+                self.about = about;
+                self.seed = *seed;
+                self.nodes = nodes;
+                self.plan = plan;
             }
             Event::Finish { outcome, failed } => (self.outcome, self.failed) = (Some(*outcome), failed),
             Event::Begin { text, .. } => {
@@ -182,7 +187,8 @@ impl<'a> Story<'a> {
                 // The fault ends at the latest with its longest lease.
                 let leases = faults.iter().map(|fault| fault["lease_ms"].as_f64().unwrap_or(f64::INFINITY));
                 let end = ms + leases.reduce(f64::max).unwrap_or(f64::INFINITY);
-                let (packets, cycles) = (None, Vec::new());
+                let packets = None;
+                let cycles = Vec::new();
                 self.unhealed.entry(name).or_default().push(self.faults.len());
                 self.faults.push(FaultSpan { step: id, name, text, nodes, begin: ms, end, packets, cycles });
             }
@@ -336,7 +342,10 @@ mod tests {
     fn a_fault_lasts_no_longer_than_its_lease_or_its_last_edge() {
         let at = |ms, event| Stamped { ms, wall: String::new(), step: None, event };
         let fault = |faults| {
-            let (name, text, nodes, rules) = ("x".into(), "cut".into(), Vec::new(), Vec::new());
+            let name = "x".into();
+            let text = "cut".into();
+            let nodes = Vec::new();
+            let rules = Vec::new();
             at(0.0, Event::Fault { name, text, nodes, rules, faults })
         };
         let leased = fault(vec![serde_json::json!({ "lease_ms": 2000 })]);

@@ -79,7 +79,8 @@ fn faults(story: &Story) -> Vec<[String; 6]> {
         };
         counted = this;
         let lasted = if fault.end > story.end { "until the end".into() } else { seconds(fault.end - fault.begin) };
-        let (name, text) = (fault.name.to_owned(), fault.text.to_owned());
+        let name = fault.name.to_owned();
+        let text = fault.text.to_owned();
         rows.push([name, fault.nodes.join(", "), text, seconds(fault.begin), lasted, met]);
     }
     rows
@@ -118,7 +119,8 @@ mod tests {
     fn a_fault_in_many_places_is_counted_once_and_one_that_comes_again_each_time() {
         let at = |ms, step: &str, event| Stamped { ms, wall: String::new(), step: Some(step.into()), event };
         let fault = |node: &str| {
-            let (text, nodes) = ("cut".into(), vec![node.into()]);
+            let text = "cut".into();
+            let nodes = vec![node.into()];
             Event::Fault { name: "x".into(), text, nodes, rules: Vec::new(), faults: Vec::new() }
         };
         let healed = |to| Event::Healed { name: "x".into(), packets: Some([to, 0]) };

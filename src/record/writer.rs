@@ -61,7 +61,9 @@ impl Record {
     ) -> Result<Self> {
         let folder = directory.map(|directory| Folder::begin(directory, owner)).transpose()?;
         let lines = folder.as_ref().map(|folder| folder.create("events.jsonl")).transpose()?;
-        let (events, excerpts, failed) = (Vec::new(), Excerpts::default(), Vec::new());
+        let events = Vec::new();
+        let excerpts = Excerpts::default();
+        let failed = Vec::new();
         let inner = Inner {
             zero: None,
             next_views: None,
@@ -209,7 +211,9 @@ impl Record {
         if !self.is_saved() {
             return;
         }
-        let (start, events, outputs) = (Instant::now(), self.events(), self.lock().excerpts.by_step.clone());
+        let start = Instant::now();
+        let events = self.events();
+        let outputs = self.lock().excerpts.by_step.clone();
         let story = Story::new(&events);
         match junit::junit(&story, &outputs) {
             Ok(text) => drop(self.put("junit.xml", &mut plain(&text).as_bytes())),

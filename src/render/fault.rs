@@ -30,7 +30,8 @@ pub(crate) fn lifetime(lifetime: Lifetime, end: HeldUntil) -> String {
 }
 
 pub(crate) fn fault_line(place: &str, fault: &Fault, lifetime: &str) -> String {
-    let (kind, peers) = (fault.kind.verb(), list_peers(&fault.peers));
+    let kind = fault.kind.verb();
+    let peers = list_peers(&fault.peers);
     let options = link_options(fault.kind).map(|options| format!(" ({options})")).unwrap_or_default();
     let scope = fault.scope.as_ref().map(|scope| format!(" for {}", scope.program.subject())).unwrap_or_default();
     format!("{kind} {peers}{options}{scope}: active {} {lifetime} (name: {})", in_place(place), fault.name)
@@ -73,7 +74,8 @@ pub(crate) fn partition_text(partition: &Partition) -> String {
 }
 
 pub(crate) fn injected_text(injected: &Injected, end: HeldUntil, held_for: Option<Duration>) -> String {
-    let (faults, is_remote) = (injected.faults(), !injected.hosts.is_empty());
+    let faults = injected.faults();
+    let is_remote = !injected.hosts.is_empty();
     let limit = held_for.map(|duration| format!("for {} or ", time::text(duration))).unwrap_or_default();
     let lifetime = limit + &faults.first().map(|fault| lifetime(fault.lifetime, end)).unwrap_or_default();
     let extent = match (is_remote, faults.len()) {

@@ -23,7 +23,8 @@ pub(crate) fn subject(injected: &Injected) -> String {
 }
 
 pub(crate) fn announcement(injected: &Injected, schedule: &FlapSchedule, end: HeldUntil) -> String {
-    let (down, up) = (time::text(schedule.down), time::text(schedule.up));
+    let down = time::text(schedule.down);
+    let up = time::text(schedule.up);
     let cycles = schedule.cycles.map(|cycles| format!(", stopping after cycle {cycles}")).unwrap_or_default();
     let lifetime = format!("{}, {down} down, {up} up{cycles}", fault::lifetime(Lifetime::Held, end));
     let line = |part: &InjectedPart| format!("flap {}\n", fault::fault_line(&part.place, &part.fault, &lifetime));
@@ -59,7 +60,9 @@ fn ms(duration: Duration) -> f64 {
 /// The fields are listed in `docs/json.md`.
 pub(crate) fn document(name: &str, report: &FlapReport, schedule: &FlapSchedule) -> Value {
     let edge = |transition: &Transition| {
-        let (planned, woke, done) = (ms(transition.edge.at), ms(transition.woke), ms(transition.done));
+        let planned = ms(transition.edge.at);
+        let woke = ms(transition.woke);
+        let done = ms(transition.done);
         json!({ "edge": name_of(transition.edge), "planned_ms": planned, "woke_ms": woke, "done_ms": done })
     };
     let place = |(place, hits): &(String, BothHits)| json!({ "place": place, "hits": hits });
@@ -111,7 +114,8 @@ fn timing(report: &FlapReport) -> String {
     if let Some(more) = report.transitions.len().checked_sub(MAX_EDGES_SHOWN).filter(|more| *more > 0) {
         let _ = writeln!(text, "and {more} more (use --json to list all)");
     }
-    let (late, timer) = (report.late(), report.timer());
+    let late = report.late();
+    let timer = report.timer();
     let _ = writeln!(
         text,
         "transition delay: median {:.3} ms, max {:.3} ms (timer: median {:.3} ms, max {:.3} ms); drift {:.3} ms",

@@ -30,7 +30,9 @@ fn text(faults: &[FaultStatus]) -> String {
     }
     blocks.extend(partitions.values().map(|shares| block(shares)));
     let stale_line = |status: &FaultStatus| {
-        let (name, reason, caveat) = (&status.fault.name, status.stale.as_ref()?, heal_caveat(status.held));
+        let name = &status.fault.name;
+        let reason = status.stale.as_ref()?;
+        let caveat = heal_caveat(status.held);
         Some(format!("{name} is stale: {reason}; heal it{caveat} and inject it again\n"))
     };
     let stale: BTreeSet<_> = faults.iter().filter_map(stale_line).collect();
@@ -47,7 +49,8 @@ fn blocks_inbound(FaultStatus { fault, .. }: &FaultStatus) -> bool {
 /// Renders a fault's warnings, which appear below all faults.
 fn notes(status: &FaultStatus) -> String {
     let damage = status.damage.as_ref().map(|damage| format!("INCOMPLETE: {damage}; inject the fault again"));
-    let (name, place) = (&status.fault.name, in_place(&status.shown_place()));
+    let name = &status.fault.name;
+    let place = in_place(&status.shown_place());
     let unrecognized = status.unrecognized.as_ref().map(|comment| {
         let origin = status.version.as_ref().map(|version| format!(" from playdead {version}")).unwrap_or_default();
         format!("unrecognized fault {comment:?}{origin}; `playdead heal {name}` removes it{}", heal_caveat(status.held))
@@ -60,7 +63,8 @@ fn notes(status: &FaultStatus) -> String {
 
 /// Renders a single fault, or all shares of a partition. The name has its own line, so that it can be copied.
 fn block(all: &[&FaultStatus]) -> String {
-    let (first, fault) = (all[0], &all[0].fault);
+    let first = all[0];
+    let fault = &all[0].fault;
     let mut kind = fault.kind.clone();
     if first.partition.is_some() || all.len() > 1 {
         kind = "partition".into();

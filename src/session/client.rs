@@ -70,8 +70,10 @@ impl Client {
 
     fn new(mut child: Child, on_notice: Option<Box<dyn Fn(Notice) + Send>>, explain_exit: ExplainExit) -> Result<Self> {
         let (stdout, stderr) = child.stdout.take().zip(child.stderr.take()).context("the session has no pipes")?;
-        let (is_root, stdin) = (on_notice.is_some(), Arc::new(Mutex::new(child.stdin.take())));
-        let ((send, replies), answers) = (sync_channel(MAX_UNREAD_REPLIES), Arc::clone(&stdin));
+        let is_root = on_notice.is_some();
+        let stdin = Arc::new(Mutex::new(child.stdin.take()));
+        let (send, replies) = sync_channel(MAX_UNREAD_REPLIES);
+        let answers = Arc::clone(&stdin);
         start(move || {
             read_replies(BufReader::new(stdout), send, |line| {
                 on_notice.as_ref().is_some_and(|on_notice| serve_root(line, &answers, on_notice))
@@ -93,7 +95,8 @@ impl Client {
     /// Fails with [`Missing`] if the host lacks the capability.
     pub(crate) fn require(&mut self, capability: Capability, timeout: Duration) -> Result<()> {
         if !self.capabilities(timeout)?.has(capability) {
-            let (feature, own) = (capability.feature(), env!("CARGO_PKG_VERSION"));
+            let feature = capability.feature();
+            let own = env!("CARGO_PKG_VERSION");
             bail!(Missing::new(format!(
                 "remote playdead is too old for {feature}; install {own} or later on that host"
             )));
@@ -127,7 +130,8 @@ impl Client {
     }
 
     fn receive_value(&mut self, timeout: Duration) -> Result<Option<Value>> {
-        let (start, mut line) = (Instant::now(), Vec::new());
+        let start = Instant::now();
+        let mut line = Vec::new();
         while self.unanswered > 0 {
             line = match self.replies.recv_timeout(timeout.saturating_sub(start.elapsed())) {
                 Ok(line) => line,

@@ -51,7 +51,8 @@ impl RootSession {
             if may_prompt { prompt("session", denial).and_then(|()| session()) } else { Err(denial) }
         });
         let explain = |denial| {
-            let (command, advice) = (own_command(), sudoers_advice());
+            let command = own_command();
+            let advice = sudoers_advice();
             Missing::new(format!(
                 "this needs root or CAP_NET_ADMIN (or `podman unshare` for a rootless container), and {denial}; run \
                  `{command}`, or {advice}"
@@ -78,7 +79,8 @@ impl RootSession {
 
     /// Delegated calls may differ between versions.
     pub(crate) fn require_same_version(&self) -> Result<()> {
-        let (own, mut client) = (env!("CARGO_PKG_VERSION"), lock(&self.client));
+        let own = env!("CARGO_PKG_VERSION");
+        let mut client = lock(&self.client);
         let version = match &*client.capabilities(NO_TIMEOUT)?.version {
             version if version == own => return Ok(()),
             // Only 0.1.0 has no capabilities.

@@ -82,7 +82,8 @@ impl Shared {
 impl Channel {
     /// Reads on a thread, so that receiving can time out.
     pub(super) fn open() -> Result<Self> {
-        let ((sender, inputs), (answer, lines)) = (sync_channel(16), channel());
+        let (sender, inputs) = sync_channel(16);
+        let (answer, lines) = channel();
         let shared = Arc::new(Shared {
             answers: Mutex::new(lines),
             awaits_answer: false.into(),
@@ -90,7 +91,8 @@ impl Channel {
             exits_at_eof: false.into(),
             has_pending_interrupt: false.into(),
         });
-        let (from_stdin, of_reader) = (sender.clone(), Arc::clone(&shared));
+        let from_stdin = sender.clone();
+        let of_reader = Arc::clone(&shared);
         start(move || read_stdin(&from_stdin, answer, &of_reader))?;
         Ok(Self {
             inputs,
@@ -111,7 +113,8 @@ impl Channel {
     }
 
     pub(super) fn catch_wake_signals(&self) -> Result<()> {
-        let (signals, sender) = (Signals::catch_wake()?, self.sender.clone());
+        let signals = Signals::catch_wake()?;
+        let sender = self.sender.clone();
         start(move || signals.each(|_| drop(sender.send(Input::Woken)))).map(drop)
     }
 
@@ -120,7 +123,9 @@ impl Channel {
         if std::mem::replace(&mut self.catches_terminating_signals, true) {
             return Ok(());
         }
-        let (signals, sender, shared) = (Signals::catch()?, self.sender.clone(), Arc::clone(&self.shared));
+        let signals = Signals::catch()?;
+        let sender = self.sender.clone();
+        let shared = Arc::clone(&self.shared);
         let interrupt = move |origin: &_| {
             if is_terminating(origin) {
                 shared.has_pending_interrupt.store(true, Ordering::SeqCst);
@@ -226,7 +231,8 @@ impl Channel {
 
 /// Writes one line. Returns whether the client still reads.
 pub(super) fn print(message: &impl Serialize) -> Result<bool> {
-    let (line, mut stdout) = (render::json(&json!(message)), io::stdout().lock());
+    let line = render::json(&json!(message));
+    let mut stdout = io::stdout().lock();
     match stdout.write_all(line.as_bytes()).and_then(|()| stdout.flush()) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
         written => written.map(|()| true).context("cannot write the result"),
@@ -238,7 +244,8 @@ fn read_stdin(inputs: &SyncSender<Input<Line>>, answers: Sender<Line>, shared: &
         shared.awaits_answer.store(false, Ordering::SeqCst);
         let _ = answers.send(line);
     };
-    let (mut stdin, awaits_answer) = (io::stdin().lock(), || shared.awaits_answer.load(Ordering::SeqCst));
+    let mut stdin = io::stdin().lock();
+    let awaits_answer = || shared.awaits_answer.load(Ordering::SeqCst);
     while let Some(line) = read_line(&mut stdin) {
         if awaits_answer() && line.as_ref().map_or(true, |line| serde_json::from_slice::<EngineAnswer>(line).is_ok()) {
             answer(line);
@@ -262,7 +269,8 @@ fn read_stdin(inputs: &SyncSender<Input<Line>>, answers: Sender<Line>, shared: &
 
 /// Returns `None` at EOF. A line that is too long is discarded up to its newline.
 fn read_line(input: &mut impl BufRead) -> Option<Line> {
-    let (mut line, limit) = (Vec::new(), (MAX_LINE_MIB << 20) + 1);
+    let mut line = Vec::new();
+    let limit = (MAX_LINE_MIB << 20) + 1;
     let length = input.take(limit).read_until(b'\n', &mut line).ok()?;
     if length as u64 == limit && !line.ends_with(b"\n") {
         input.skip_until(b'\n').ok()?;

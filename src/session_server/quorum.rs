@@ -71,7 +71,8 @@ pub(super) fn run(
     root: Option<&Arc<RootSession>>,
 ) -> Result<Rendered> {
     let Query { cluster, mut notes, wait, timeout } = Query::read(request, root.is_some() || is_trusted())?;
-    let (cluster, wait) = (Arc::new(cluster), wait.map(|limit| limit.0));
+    let cluster = Arc::new(cluster);
+    let wait = wait.map(|limit| limit.0);
     let executor = match root.filter(|_| observer.is_some() || cluster.members().any(Node::is_local)) {
         Some(root) => {
             let credentials = Credentials { of_nodes: true, of_etcd_urls: false };

@@ -28,7 +28,8 @@ const GROUPS: [(&str, &[&str]); 4] = [
 
 /// Changes only the help text, so man pages and completions still come from the subcommands themselves.
 pub(super) fn with_grouped_help(root: Command) -> Command {
-    let (header, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
+    let header = root.get_styles().get_header();
+    let literal = root.get_styles().get_literal();
     let width = GROUPS.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or_default();
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in GROUPS {

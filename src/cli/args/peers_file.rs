@@ -17,7 +17,8 @@ pub(super) fn read_into(path: &Path, peers: &mut Vec<PeerSpec>) -> Result<(), Us
     let is_stdin = path == Path::new("-");
     let text = if is_stdin { read_stdin(MAX_BYTES) } else { read_text_up_to(path, MAX_BYTES) };
     let text = text.map_err(|error| Usage(format!("{error:#}")))?;
-    let (name, known) = (if is_stdin { Path::new("stdin") } else { path }.display(), peers.len());
+    let name = if is_stdin { Path::new("stdin") } else { path }.display();
+    let known = peers.len();
     for (number, line) in (1..).zip(text.split(['\n', '\r'])) {
         let list = without_comment(line).trim();
         if !list.is_empty() {

@@ -64,7 +64,8 @@ impl Mistake<'_> {
         if let Some(name) = names().find(|name| *name == normalize(word)) {
             return Some(did_you_mean(name));
         }
-        let (is_in_lab, is_at_top) = (self.command.get_name() == "lab", self.command.get_name() == "playdead");
+        let is_in_lab = self.command.get_name() == "lab";
+        let is_at_top = self.command.get_name() == "playdead";
         let rows = Synonym::of(word).filter(|row| is_allowed(row.subcommand()) && (is_in_lab || is_at_top));
         let row = rows.min_by_key(|row| (row.subcommand() == "lab") != is_in_lab);
         row.map(|row| self.advice(row)).or_else(|| closest(word, names()).map(did_you_mean))
@@ -125,7 +126,8 @@ fn did_you_mean(word: &str) -> String {
 
 /// The candidate that differs by one typo, or by two in a long word, or else the only one that starts with the word.
 fn closest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let (word, candidates) = (normalize(word), candidates.collect::<Vec<_>>());
+    let word = normalize(word);
+    let candidates = candidates.collect::<Vec<_>>();
     let distance = |candidate: &&str| strsim::damerau_levenshtein(&word, candidate);
     let most_typos = match word.len() {
         0..=2 => 0,

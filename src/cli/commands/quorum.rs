@@ -49,7 +49,8 @@ fn of_etcd_url(
     for other in others {
         contacts.push(further_endpoint(other, *which)?.to_owned());
     }
-    let (Selection { cluster, selectors, .. }, etcd) = (selection, Some(EtcdMembers { contacts, which: *which }));
+    let Selection { cluster, selectors, .. } = selection;
+    let etcd = Some(EtcdMembers { contacts, which: *which });
     let executor = privileges::for_entering(cluster, selectors, Credentials { of_nodes: false, of_etcd_urls: true })?;
     let request = HealthRequest {
         from: Vec::new(),

@@ -103,7 +103,8 @@ pub(super) fn find_nodes_file() -> Result<Option<NodesFile>> {
     log::debug!("found the nodes file {}", path.display());
     let file = NodesFile::read_found(&path).map_err(|error| as_usage_error(&path, error))?;
     if file.is_none() {
-        let (option, path) = (shell::option("--nodes", &path), path.display());
+        let option = shell::option("--nodes", &path);
+        let path = path.display();
         out::note(&format!("ignoring {path} because other users can write to it; if you trust it, use {option}"));
     }
     Ok(file.inspect(print_notes))

@@ -77,7 +77,8 @@ pub(super) fn post(endpoint: &Endpoint, path: &str, body: &str, token: Option<&s
 /// once the whole body has arrived.
 pub(crate) fn get_over(connection: TcpStream, url: &Uri) -> anyhow::Result<(u16, String)> {
     let mut response = agent_for(Box::new(connection)).get(url).call().map_err(Error::into_io)?;
-    let (status, mut start) = (response.status().as_u16(), Vec::new());
+    let status = response.status().as_u16();
+    let mut start = Vec::new();
     let mut body = response.body_mut().as_reader();
     body.by_ref().take(MAX_BODY_BYTES).read_to_end(&mut start)?;
     io::copy(&mut body, &mut io::sink())?;
@@ -126,7 +127,8 @@ fn send(
     let exchange = || -> Result<Response, Error> {
         // The connection adds TLS, if any.
         let mut response = agent.run(request.uri(format!("http://{}{path}", endpoint.address)).body(body)?)?;
-        let (status, body) = (response.status(), response.body_mut().read_to_vec()?);
+        let status = response.status();
+        let body = response.body_mut().read_to_vec()?;
         let header = |name: &str| response.headers().get(name)?.to_str().ok();
         log::debug!("{}: {}{path} returned {status}", endpoint.name, endpoint.address);
         Ok(Response {
@@ -196,8 +198,10 @@ mod tests {
 
     #[test]
     fn a_response_that_stalls_in_the_body_times_out() {
-        let (server, timeout) = (TcpListener::bind("127.0.0.1:0").unwrap(), Duration::from_millis(300));
-        let (address, access) = (server.local_addr().unwrap(), &Access::default());
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let timeout = Duration::from_millis(300);
+        let address = server.local_addr().unwrap();
+        let access = &Access::default();
         std::thread::scope(|scope| {
             let serving = scope.spawn(|| {
                 let (mut client, _) = server.accept().unwrap();

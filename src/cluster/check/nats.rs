@@ -39,7 +39,8 @@ fn read_role(server: &Value, answer: &mut Answer) -> Result<(), QueryError> {
         server["server_name"].as_str().ok_or_else(|| QueryError::Unexpected("/varz returned no server_name".into()))?;
     // If the server gets its first request for `/varz` while it is starting, it never reports `config`.
     let has_jetstream = ["config", "stats"].iter().any(|key| server["jetstream"][key].is_object());
-    (answer.id, answer.voter) = (Some(name.to_owned()), Some(has_jetstream));
+    answer.id = Some(name.to_owned());
+    answer.voter = Some(has_jetstream);
     // Without JetStream, `/healthz` always returns 200.
     if has_jetstream { Ok(()) } else { Err(QueryError::Unexpected("JetStream is disabled".into())) }
 }

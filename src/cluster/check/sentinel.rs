@@ -146,7 +146,9 @@ fn working_master(master: &[String]) -> Option<(&str, u16)> {
 /// Resolves a name where the sentinel runs. The resolver has no deadline of its own, and a fault may have cut off the
 /// name server.
 fn look_up(endpoint: &Endpoint, host: &str) -> Option<Vec<IpAddr>> {
-    let (ns, host, (send, result)) = (endpoint.server_ns?.try_clone().ok()?, host.to_owned(), channel());
+    let ns = endpoint.server_ns?.try_clone().ok()?;
+    let host = host.to_owned();
+    let (send, result) = channel();
     start(move || send.send(resolve::addresses(&ns, &host))).ok()?;
     let found = result.recv_timeout(endpoint.timeout).ok()?;
     found.inspect_err(|error| log::debug!("{}: {error:#}", endpoint.name)).ok()
@@ -193,7 +195,8 @@ impl Client<'_> {
     /// No value in the replies to our commands contains a line break.
     fn read_reply(&mut self) -> io::Result<Reply> {
         let invalid = || io::Error::other("the server does not speak the Redis protocol");
-        let (mut values, mut remaining) = (Vec::new(), 1u64);
+        let mut values = Vec::new();
+        let mut remaining = 1u64;
         while remaining > 0 {
             remaining -= 1;
             match self.read_line()?.split_at_checked(1).ok_or_else(invalid)? {

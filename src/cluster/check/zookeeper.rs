@@ -19,7 +19,8 @@ impl Driver for Zookeeper {
     }
 
     fn query(&self, endpoint: &Endpoint) -> Result<Answer, QueryError> {
-        let (mut stream, mut response) = (endpoint.connect_plain()?, Vec::new());
+        let mut stream = endpoint.connect_plain()?;
+        let mut response = Vec::new();
         let read = stream.write_all(b"srvr").and_then(|()| stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response));
         read.map_err(|error| endpoint.classify(&error))?;
         Ok(parse(endpoint.name, &String::from_utf8_lossy(&response)))

@@ -58,7 +58,9 @@ pub(crate) fn answer_query(ns: &NetNs, query: &HealthQuery) -> Result<View> {
         bail!(Usage("check commands are not allowed in a session".into()));
     }
     let node = query.members.iter().find(|member| member.name == query.itself).context("unknown member")?;
-    let (facts, mut finder, mut found) = (node_facts(&node.name, ns)?, PortFinder::default(), node.clone());
+    let facts = node_facts(&node.name, ns)?;
+    let mut finder = PortFinder::default();
+    let mut found = node.clone();
     let neighbours = query.members.iter().filter(|other| other.name != node.name && has_address_in(other, &facts));
     finder.update(node, ns, &neighbours.collect::<Vec<_>>());
     finder.apply(&mut found);

@@ -193,7 +193,8 @@ pub(crate) fn poll_health(
 /// Formats a health check result for `-v`.
 fn describe(view: &View) -> String {
     let word = |answer: Option<bool>| answer.map_or("unknown", |yes| if yes { "yes" } else { "no" });
-    let (live, quorum) = (word(view.live()), word(view.quorum()));
+    let live = word(view.live());
+    let quorum = word(view.quorum());
     let observer = view.from.as_deref().map(|label| format!(" (checked {})", in_place(label))).unwrap_or_default();
     let reason = view.reason().map(|reason| format!(" ({reason})")).unwrap_or_default();
     let leader = view.answer.leader.as_deref().unwrap_or("unknown");
@@ -284,7 +285,8 @@ impl Round<'_> {
         let mut members = self.members.clone();
         // A host gets only its own keys and passwords.
         for member in members.iter_mut().filter(|member| member.name != node.name || node.check_command().is_some()) {
-            (member.check, member.access) = (Some(Check::Tcp), Access::default());
+            member.check = Some(Check::Tcp);
+            member.access = Access::default();
         }
         let query = HealthQuery { itself: node.name.clone(), members, timeout: self.timeout, evidence: self.evidence };
         // Two requests of a check may time out in turn.

@@ -236,7 +236,8 @@ mod tests {
 
     #[test]
     fn an_unknown_answer_or_a_cluster_without_voters_gives_no_verdict() {
-        let (down, unknown) = (Answer::down(String::new()), Answer::unknown(String::new()));
+        let down = Answer::down(String::new());
+        let unknown = Answer::unknown(String::new());
         assert_eq!(snapshot(vec![down.clone()]).summary(), "no quorum through any member");
         for answers in [vec![down, unknown.clone()], vec![Answer { voter: Some(false), ..unknown }]] {
             let seen = snapshot(answers);

@@ -96,7 +96,8 @@ impl KubePod {
     }
 
     fn change(&self, subcommand: &str, options: &[&str]) -> Result<()> {
-        let (resource, namespace) = (format!("pod/{}", self.name), format!("--namespace={}", self.namespace));
+        let resource = format!("pod/{}", self.name);
+        let namespace = format!("--namespace={}", self.namespace);
         self.kubectl.run(&[&[subcommand, &resource, &namespace], options].concat()).map(drop)
     }
 

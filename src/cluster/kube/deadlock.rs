@@ -24,7 +24,9 @@ fn describe(set: &Workload, pods: &[Pod], blocker: &str, voters: &[&str], now: T
     let missing: Vec<_> =
         names[first_unready..].iter().map(String::as_str).filter(|name| find(name).is_none()).collect();
     let available = voters.iter().filter(|voter| !missing.contains(voter)).count();
-    let (name, total, quorum) = (&set.metadata.name, voters.len(), voters.len() / 2 + 1);
+    let name = &set.metadata.name;
+    let total = voters.len();
+    let quorum = voters.len() / 2 + 1;
     let is_deadlocked = set.spec.pod_management_policy == "OrderedReady"
         && names[first_unready] == blocker
         && fails_readiness_probe(find(blocker)?, now)
@@ -68,7 +70,8 @@ mod tests {
             }))
             .unwrap()
         };
-        let (pods, names): (Vec<_>, _) = (ready.iter().enumerate().map(pod).collect(), set.pod_names());
+        let pods: Vec<_> = ready.iter().enumerate().map(pod).collect();
+        let names = set.pod_names();
         let voters: Vec<_> = names.iter().map(String::as_str).collect();
         describe(&set, &pods, "db-0", &voters, Timestamp::from_second(age).unwrap())
     }

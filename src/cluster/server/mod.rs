@@ -36,8 +36,8 @@ impl Server {
     /// The server that a program runs with these arguments.
     pub(super) fn run_by(words: &[String]) -> Option<Self> {
         let (program, arguments) = words.split_first()?;
-        let (program, has) =
-            (file_name(program), |wanted: &[&str]| arguments.iter().any(|word| wanted.contains(&word.as_str())));
+        let program = file_name(program);
+        let has = |wanted: &[&str]| arguments.iter().any(|word| wanted.contains(&word.as_str()));
         if program.starts_with("python") {
             return Self::run_by(&arguments[arguments.iter().position(|word| !word.starts_with('-'))?..]);
         }

@@ -102,7 +102,8 @@ fn keep_one_system(nodes: &mut [Node], choices: &[CheckChoice]) -> Option<String
     for node in nodes.iter_mut().filter(|node| is_detected(node) && node.check.as_ref() != Some(kept)) {
         node.set_check(None, None);
     }
-    let (kept, other) = (name_of_check(kept), name_of_check(other));
+    let kept = name_of_check(kept);
+    let other = name_of_check(other);
     Some(format!("only the {kept} servers count as members; to choose the {other} servers, use --check {other}"))
 }
 

@@ -89,7 +89,8 @@ impl<'a> Container<'a> {
             return None;
         }
         let is_similar = |other: &&Self| {
-            let (own, theirs) = (self.details, other.details);
+            let own = self.details;
+            let theirs = other.details;
             // Flags differ between members.
             let has_same_role = self.guess.is_some()
                 && !uses_client(own)
@@ -111,7 +112,8 @@ impl<'a> Container<'a> {
     /// A client or set-up job often has the server's image and ports, and an unknown command. A member can also be stopped
     /// or still starting. So a client must differ from all servers, and must not appear in their configuration.
     fn is_client(&self, check: &Check, all: &[Self]) -> bool {
-        let (own, kind) = (self.details, Server::Of(check.clone()));
+        let own = self.details;
+        let kind = Server::Of(check.clone());
         let default = check.driver().default_ports();
         let is_idle = |one: &Self| {
             let is_closed =

@@ -128,7 +128,8 @@ impl TryFrom<Raw> for Entry {
             return Err("this check needs a client-port".into());
         }
         if let Some(port) = raw.peer_port {
-            (defaults.peer_port, defaults.port_origins.peer) = (Some(port.get()), PortOrigin::User);
+            defaults.peer_port = Some(port.get());
+            defaults.port_origins.peer = PortOrigin::User;
         }
         Ok(Self(Node {
             addresses: raw.addresses,

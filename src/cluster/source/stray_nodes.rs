@@ -13,13 +13,15 @@ const LOCATION_KEYS: [&str; 8] = ["netns", "pid", "container", "pod", "node", "v
 pub(super) fn check(text: &str, is_valid_node: impl Fn(&Spanned<DeValue>) -> bool) -> Result<Vec<String>, String> {
     // The caller reports syntax errors.
     let Ok(document) = DeTable::parse(text) else { return Ok(Vec::new()) };
-    let (lines, mut notes) = (Lines::new(text), Vec::new());
+    let lines = Lines::new(text);
+    let mut notes = Vec::new();
     for (key, table) in document.get_ref().iter().filter(|(key, _)| key.get_ref() != "nodes") {
         let name = key.get_ref();
         let children = || table.get_ref().as_table().into_iter().flatten();
         let line = |key: &Spanned<DeString>| lines.number(key.span().start);
         if let Some((child, _)) = children().find(|(_, child)| is_misspelt_nodes(name) && has_location(child)) {
-            let (line, child) = (line(child), child.get_ref());
+            let line = line(child);
+            let child = child.get_ref();
             return Err(format!("{line}: unknown table [{name}.{child}]; did you mean [nodes.{child}]?"));
         }
         if is_valid_node(table) || children().any(|(_, child)| is_valid_node(child)) {

@@ -45,7 +45,8 @@ struct SocketSlot {
 }
 
 pub(super) fn resolve(url: &Uri, namespace: Option<&NetNs>) -> Result<Vec<SocketAddr>> {
-    let (host, port) = (url.host().unwrap_or_default().trim_matches(['[', ']']), url.port_u16().unwrap_or(80));
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    let port = url.port_u16().unwrap_or(80);
     let look_up = || (host, port).to_socket_addrs().map(Iterator::collect);
     namespace
         .map_or_else(|| Ok(look_up()), |ns| ns.run_with_etc(look_up))?
@@ -61,7 +62,10 @@ impl HttpRequest {
         patterns: &Patterns,
     ) -> Result<Self> {
         let socket = Arc::<Mutex<SocketSlot>>::default();
-        let (url, addresses, patterns, slot) = (url.clone(), addresses.to_vec(), patterns.clone(), Arc::clone(&socket));
+        let url = url.clone();
+        let addresses = addresses.to_vec();
+        let patterns = patterns.clone();
+        let slot = Arc::clone(&socket);
         let exchange = move || -> Result<Result<Reply, String>> {
             let connect = || connect(&addresses, &slot);
             let (status, body) = get_over(namespace.map_or_else(|| Ok(connect()), |ns| ns.run(connect))??, &url)?;

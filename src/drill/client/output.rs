@@ -48,7 +48,8 @@ impl Lines {
 pub(super) fn read(stdout: File, stderr: File, stop: &AtomicBool, mut on_line: impl FnMut(Stream, &str, bool)) {
     let mut streams = [(Stream::Stdout, stdout), (Stream::Stderr, stderr)]
         .map(|(stream, file)| (stream, Some(file), Lines::default()));
-    let (mut buffer, mut final_reads) = ([0; READ_BYTES], 0);
+    let mut buffer = [0; READ_BYTES];
+    let mut final_reads = 0;
     while streams.iter().any(|(_, file, _)| file.is_some()) && final_reads < MAX_FINAL_READS {
         let is_stopped = stop.load(Ordering::Relaxed);
         let open = streams.iter().filter_map(|(_, file, _)| file.as_ref());
@@ -78,7 +79,8 @@ mod tests {
 
     #[test]
     fn lines_are_cleaned_and_bounded() {
-        let (mut lines, mut seen) = (Lines::default(), Vec::new());
+        let mut lines = Lines::default();
+        let mut seen = Vec::new();
         let long = vec![b'x'; 3 * MAX_LINE_BYTES];
         let pieces: [&[u8]; 6] =
             [b"\x1b[32mo", b"k\x1b[0m\t1\r\n\r\n \n\x1b[0m\n", b"10%\r20%\rfailed\n", b"\xff\n", &long, b"\nrest"];

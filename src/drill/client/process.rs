@@ -93,9 +93,12 @@ impl Launcher {
             }
             Ok(child)
         })?;
-        let (printed, stop_reading) = (Arc::new(Mutex::new(Printed::default())), Arc::new(AtomicBool::new(false)));
-        let (stderr, stop) = (OwnedFd::from(stderr).into(), Arc::clone(&stop_reading));
-        let (lines, patterns) = (Arc::clone(&printed), self.patterns.clone());
+        let printed = Arc::new(Mutex::new(Printed::default()));
+        let stop_reading = Arc::new(AtomicBool::new(false));
+        let stderr = OwnedFd::from(stderr).into();
+        let stop = Arc::clone(&stop_reading);
+        let lines = Arc::clone(&printed);
+        let patterns = self.patterns.clone();
         let on_line = move |stream, line: &str, is_complete| {
             lock(&lines).add(&patterns, stream, line);
             on_line(stream, line, is_complete);

@@ -279,8 +279,11 @@ impl Connection {
     }
 
     fn update(&mut self, at: Duration, seen: PeerConnection) {
-        let (before, now, earlier_wait) = (self.last.tcp, seen.tcp, self.current_wait());
-        let (has_written, has_received) = (now.written > before.written, now.received > before.received);
+        let before = self.last.tcp;
+        let now = seen.tcp;
+        let earlier_wait = self.current_wait();
+        let has_written = now.written > before.written;
+        let has_received = now.received > before.received;
         let is_waiting =
             now.is_established() && (is_unanswered(&before, &now, earlier_wait) || now.is_unacknowledged());
         let continued = earlier_wait.filter(|_| is_waiting && !has_written && !has_received);
@@ -306,7 +309,8 @@ impl Connection {
         if now.is_established() {
             self.last_established = at;
         }
-        (self.last, self.last_seen) = (seen, at);
+        self.last = seen;
+        self.last_seen = at;
     }
 
     fn update_timer(&mut self, at: Duration, now: &Socket) {
@@ -335,7 +339,8 @@ impl Transfer {
 
 /// Whether the client has written after the last data that it received.
 fn is_unanswered(before: &Socket, now: &Socket, earlier_wait: Option<Wait>) -> bool {
-    let (has_written, has_received) = (now.written > before.written, now.received > before.received);
+    let has_written = now.written > before.written;
+    let has_received = now.received > before.received;
     // If a write and a receipt fall into one tick, the ACK shows their order. A write after the receipt carries that
     // ACK. Otherwise it is sent alone, possibly after a delay. Only the first reply always gets its own ACK.
     let is_first_reply = has_received && before.received == 0 && earlier_wait.is_some();

@@ -25,7 +25,8 @@ impl<'a> Measured<'a> {
     pub(super) fn new(evidence: &Evidence<'a>) -> Self {
         let Evidence { trace, pace, limits, assume, .. } = *evidence;
         let FaultHistory { requested, active, healed, end, .. } = *evidence.fault;
-        let (fault_end, error) = (evidence.fault.ended(), trace.first_error(requested));
+        let fault_end = evidence.fault.ended();
+        let error = trace.first_error(requested);
         let silence = trace.longest_gap(evidence.injection(), fault_end, assume);
         let works_at_heal = works_at_heal(evidence);
         let start = evidence.fault.earliest_recovery();

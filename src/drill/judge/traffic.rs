@@ -52,7 +52,8 @@ impl Evidence<'_> {
     }
 
     pub(super) fn has_sent_to_peer_during_fault(&self) -> bool {
-        let (fault, end) = (self.fault, self.fault.ended());
+        let fault = self.fault;
+        let end = self.fault.ended();
         let is_during = |timed: &TimedExchange| timed.before > fault.injected && timed.after < end;
         self.sockets.exchanges(Flow::Sent).any(|timed| timed.exchange.is_peer && is_during(timed))
     }
@@ -190,7 +191,8 @@ impl Evidence<'_> {
 
     /// The lasting connections from which the client read just before the fault.
     fn connections_in_use(&self) -> impl Iterator<Item = &Connection> {
-        let (from, to) = (self.fault.working_since, self.fault.injected);
+        let from = self.fault.working_since;
+        let to = self.fault.injected;
         self.sockets.connections.iter().filter(move |connection| {
             let is_lasting = connection.first_seen <= from && connection.closed.is_none_or(|closed| closed > to);
             is_lasting && connection.receipts.iter().any(|at| *at > from && *at <= to)

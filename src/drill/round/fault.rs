@@ -116,10 +116,8 @@ impl Execution<'_> {
         if is_fresh || !self.shared.has_failed_round.load(Ordering::Relaxed) {
             return Err(error);
         }
-        let (reasons, hint) = (
-            vec![format!("{error:#}")],
-            Some("an earlier round may have damaged it; restart it, and select this round with --kinds".into()),
-        );
+        let reasons = vec![format!("{error:#}")];
+        let hint = Some("an earlier round may have damaged it; restart it, and select this round with --kinds".into());
         Ok(RoundReport { kind: kind.name(), result: RoundResult::Untested, reasons, hint, ..RoundReport::default() })
     }
 
@@ -185,7 +183,8 @@ impl Execution<'_> {
 
     /// Holds the fault and heals it. Returns the last line that was a success under it.
     fn hold_then_heal(&mut self, fault: &mut FaultHistory, pace: Pace) -> Result<Option<String>> {
-        let (limits, is_healed) = (self.drill.limits, fault.kind.is_healed());
+        let limits = self.drill.limits;
+        let is_healed = fault.kind.is_healed();
         self.wait(|log, now| {
             fault.end = now;
             evidence(log, fault, pace, limits).is_fault_over()
@@ -240,7 +239,8 @@ impl Execution<'_> {
     /// A fault between two runs would test only how a command connects. So this waits until its connection to the peer
     /// has lasted about half as long as the earlier ones. Returns [`FaultHistory::mid_run`].
     fn wait_for_middle_of_run(&mut self, pace: Pace) -> Result<Option<Duration>> {
-        let (life, start) = (self.client.log().sockets.longest_closed_lifetime(), self.client.now());
+        let life = self.client.log().sockets.longest_closed_lifetime();
+        let start = self.client.now();
         if life < SHORTEST_INTERRUPTIBLE || self.client.log().judge != Some(Judge::ExitCode) {
             return Ok(None);
         }
@@ -261,7 +261,8 @@ impl Execution<'_> {
 
     /// Adds the limits and the recovery to the timeline.
     pub(super) fn mark(&mut self, fault: &FaultHistory, report: &RoundReport) {
-        let (limits, start) = (self.drill.limits, fault.recovery_start());
+        let limits = self.drill.limits;
+        let start = fault.recovery_start();
         let marks = [
             (limits.notice.map(|limit| fault.injected + limit), "notice limit"),
             (limits.recover.map(|limit| start + limit), "recovery limit"),

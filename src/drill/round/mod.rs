@@ -215,14 +215,15 @@ impl Execution<'_> {
 
     /// Ends the client to get the rest of its output.
     fn not_working(&mut self, what: &str) -> anyhow::Error {
-        let (successes, last_line) = (self.client.log().trace.counts().0, self.client.last_line());
+        let successes = self.client.log().trace.counts().0;
+        let last_line = self.client.last_line();
         let _ = self.client.end();
         let subject = if self.drill.service.is_some() { "service" } else { "client" };
         if let Some(exit) = &self.client.log().last_exit {
             return anyhow!("the {subject} {what}: it {exit}");
         }
-        let (steady, timeout) =
-            (if successes > 0 { "steady successes" } else { "success" }, text(self.drill.limits.timeout));
+        let steady = if successes > 0 { "steady successes" } else { "success" };
+        let timeout = text(self.drill.limits.timeout);
         let request_advice = advice::for_listening_client(&self.client.log());
         let output = if let Some(error) = self.client.last_request_error() {
             let port = self.client.log().sockets.listening_port;

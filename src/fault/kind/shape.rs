@@ -240,8 +240,10 @@ mod tests {
         fn a_valid_shape_survives_its_metadata_field(
             nanos in 1..=600_000_000_000u64, rate in RATES, share in 0..=10_000u32, mtu in MIN_MTU..
         ) {
-            let (delay, share) = (Duration::from_nanos(nanos), Percent(share));
-            let (rate, mtu) = (Some(rate), Some(mtu));
+            let delay = Duration::from_nanos(nanos);
+            let share = Percent(share);
+            let rate = Some(rate);
+            let mtu = Some(mtu);
             let shape = Shape { delay, jitter: delay, rate, reorder: share, duplicate: share, corrupt: share, mtu };
             prop_assert!(shape.to_string().len() <= 126);
             prop_assert_eq!(shape.to_string().parse(), Ok(shape));

@@ -82,7 +82,8 @@ impl Partition {
             Split::Majority => halves(&drawn, count / 2 + 1),
             Split::Halves => halves(&drawn, count / 2),
             Split::Bridge => {
-                let (bridge, others) = (&drawn[0], &drawn[1..]);
+                let bridge = &drawn[0];
+                let others = &drawn[1..];
                 let sides = halves(others, others.len() / 2);
                 sides.into_iter().map(|side| [vec![bridge.clone()], side].concat()).collect()
             }

@@ -66,7 +66,8 @@ fn is_link_local(address: &IpAddr) -> bool {
 
 /// The addresses that more than one namespace has, such as that of `docker0`.
 pub(crate) fn shared_addresses<'a>(nodes: impl IntoIterator<Item = &'a NodeFacts>) -> HashSet<IpAddr> {
-    let (mut first_owners, mut shared) = (HashMap::new(), HashSet::new());
+    let mut first_owners = HashMap::new();
+    let mut shared = HashSet::new();
     for node in nodes {
         for address in node.devices.iter().flatten() {
             if *first_owners.entry(address).or_insert(&node.namespace) != &node.namespace {
@@ -125,7 +126,8 @@ impl NodeFacts {
 
     /// The addresses that block this node without blocking any of the `connected` nodes.
     fn targets(&self, connected: &[&Self]) -> Result<Vec<ResolvedPeer>, String> {
-        let (name, addresses) = (&self.name, self.addresses_not_of(connected));
+        let name = &self.name;
+        let addresses = self.addresses_not_of(connected);
         if addresses.is_empty() {
             return Err(format!("node {name} has no unique address to block"));
         }

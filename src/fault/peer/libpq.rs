@@ -62,7 +62,8 @@ fn settings(mut text: &str) -> Result<HashMap<&str, String>, &'static str> {
             "the connection string has a word that is not a libpq KEYWORD=VALUE; quote values that contain spaces, \
              and put other peers first",
         )?;
-        let (start, is_address) = (after.trim_start(), ADDRESS_KEYWORDS.contains(&keyword));
+        let start = after.trim_start();
+        let is_address = ADDRESS_KEYWORDS.contains(&keyword);
         let (value, rest) = split_value(start).ok_or("the connection string ends inside a quote or an escape")?;
         if !start.starts_with('\'') {
             // libpq reads `password= port=6432` as a password and no port.
@@ -94,7 +95,8 @@ fn split_keyword(text: &str) -> Option<(&str, &str)> {
 /// Returns a value without its quotes and backslashes, and the text after it.
 fn split_value(text: &str) -> Option<(String, &str)> {
     let quoted = text.strip_prefix('\'');
-    let (mut value, mut chars) = (String::new(), quoted.unwrap_or(text).chars());
+    let mut value = String::new();
+    let mut chars = quoted.unwrap_or(text).chars();
     loop {
         match (chars.next(), quoted) {
             (Some('\\'), _) => value.push(chars.next()?),

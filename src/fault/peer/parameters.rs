@@ -16,7 +16,8 @@ pub(super) fn tail_length(scheme: &str, text: &str) -> Result<usize, String> {
     let mut pieces = text.split(',');
     let first = pieces.next().unwrap_or_default();
     let Some(mut name) = last_name(first).filter(|_| !is_http(scheme)) else { return Ok(first.len()) };
-    let (mut length, mut is_certain) = (first.len(), true);
+    let mut length = first.len();
+    let mut is_certain = true;
     for piece in pieces.take_while(|piece| !piece.starts_with(char::is_whitespace)) {
         let (item, more) = piece.split_at(piece.find(['&', ';']).unwrap_or(piece.len()));
         if item.contains(|c: char| c.is_whitespace() || "/?@(".contains(c)) {

@@ -29,7 +29,8 @@ pub(crate) fn parse_peers_or<T>(
     convert: impl Fn(PeerSpec) -> T,
     other: impl Fn(&str) -> Option<T>,
 ) -> Result<Vec<T>, String> {
-    let (mut entries, mut may_be_in_password) = (Vec::new(), false);
+    let mut entries = Vec::new();
+    let mut may_be_in_password = false;
     loop {
         let url = match Url::parse_first(list)? {
             None if libpq::is_connection_string(list) => {

@@ -298,7 +298,8 @@ fn connection_string() -> impl Strategy<Value = (String, String)> {
         |(endpoints, keyword, password, rotation)| {
             let split = endpoints.iter().filter_map(|endpoint| parse_endpoint(endpoint));
             let (hosts, ports): (Vec<_>, Vec<_>) = split.map(|(host, port)| (host, port.to_string())).unzip();
-            let (hosts, ports) = (format!("{keyword}={}", hosts.join(",")), format!("port={}", ports.join(",")));
+            let hosts = format!("{keyword}={}", hosts.join(","));
+            let ports = format!("port={}", ports.join(","));
             let mut settings = [hosts, ports, password, "user=app@corp".into()];
             settings.rotate_left(rotation);
             (settings.join(" "), endpoints.join(" "))

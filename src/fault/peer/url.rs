@@ -88,7 +88,8 @@ fn without_member_name(entry: &str) -> &str {
 /// Returns the scheme and the text after `://`.
 fn split_scheme(text: &str) -> Option<(&str, &str)> {
     let length = text.find(|c: char| !c.is_ascii_alphanumeric() && !"+-_.:".contains(c))?;
-    let (schemes, rest) = (text[..length].strip_suffix(':')?, text[length..].strip_prefix("//")?);
+    let schemes = text[..length].strip_suffix(':')?;
+    let rest = text[length..].strip_prefix("//")?;
     let scheme = match schemes.split_once(':') {
         None => schemes,
         // The scheme may be followed by a mode, as in `jdbc:mysql:replication://`.

@@ -108,7 +108,8 @@ impl Keepalive {
 
     /// Runs `commit`, which activates or deactivates the fault, while no renewal is in progress.
     pub(in crate::inject) fn switch(&self, active: bool, commit: impl FnOnce() -> Result<()>) -> Result<()> {
-        let (mut lease, now) = (lock(&self.lease), Instant::now());
+        let mut lease = lock(&self.lease);
+        let now = Instant::now();
         lease.inspect()?;
         commit()?;
         lease.update(active.then_some(now));
@@ -123,7 +124,8 @@ impl Keepalive {
 
     /// Fails if the lease has ever expired, because traffic has then passed that the test assumes was blocked.
     pub(in crate::inject) fn check(&self) -> Result<()> {
-        let (lease, seconds) = (lock(&self.lease), HOLD_LEASE.as_secs());
+        let lease = lock(&self.lease);
+        let seconds = HOLD_LEASE.as_secs();
         ensure!(
             !lease.has_lapsed && !lease.is_overdue(),
             LeaseLapsed(format!(

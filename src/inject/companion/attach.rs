@@ -209,10 +209,12 @@ fn warning(plan: &FaultPlan, snapshot: &Snapshot, far_ends: &[FarEnd]) -> Result
         FarEnd::Unknown | FarEnd::WithoutNat => false,
     };
     let is_hidden = far_ends.iter().any(|far_end| matches!(far_end, FarEnd::Unknown));
-    let (is_pod, place) = (is_pod(&plan.place), in_place(&plan.place.label));
+    let is_pod = is_pod(&plan.place);
+    let place = in_place(&plan.place.label);
     if is_hidden && (is_pod || (plan.fault.is_share() && has_peer(plan, snapshot, |way| way == Some(Way::Routed))?)) {
         let Some(own) = affected_addresses(plan, snapshot, |_| true)?.pop() else { return Ok(None) };
-        let (verb, peer) = (plan.fault.kind.verb(), shell::quote(peers[0].whole().to_string()));
+        let verb = plan.fault.kind.verb();
+        let peer = shell::quote(peers[0].whole().to_string());
         return Ok(Some(Note::gap(format!(
             "traffic that the node NATs, such as to a Service, is not cut {place}; run \
              `playdead {verb} {peer} --with {own}` on the node"

@@ -16,8 +16,10 @@ use crate::linux::snapshot::Snapshot;
 
 /// Lists the companions of the selected faults, without their peers. Skips namespaces that this process may not read.
 pub(in crate::inject) fn find(found: &[Surveyed], is_selected: impl Fn(&ActiveFault) -> bool) -> Survey {
-    let (mut finder, mut failed) = (LinkFinder::default(), Vec::new());
-    let (mut upstreams, mut names) = (BTreeMap::<_, Rc<NetnsTarget>>::new(), BTreeSet::<Name>::new());
+    let mut finder = LinkFinder::default();
+    let mut failed = Vec::new();
+    let mut upstreams = BTreeMap::<_, Rc<NetnsTarget>>::new();
+    let mut names = BTreeSet::<Name>::new();
     for Surveyed { place, faults, .. } in found.iter().filter(|one| one.faults.iter().any(&is_selected)) {
         let mut add = || -> Result<()> {
             let inode = place.ns.id()?.inode;

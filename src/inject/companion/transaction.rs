@@ -49,7 +49,8 @@ fn swap(
     new: &[&Ruleset],
 ) -> Result<Vec<ActiveFault>> {
     let attempt = || -> Result<Vec<ActiveFault>> {
-        let (mut batch, generation) = (Builder::new(plan.facts.loopback), nft.generation()?);
+        let mut batch = Builder::new(plan.facts.loopback);
+        let generation = nft.generation()?;
         let old = complete(nft, search(nft, &is_old)?)?;
         let mut expired = expired(nft)?;
         expired.retain(|fault| old.iter().all(|replaced| replaced.name != fault.name));

@@ -116,7 +116,8 @@ impl Flapping {
         let elapsed = || timer::now().map(|now| now.saturating_sub(start));
         let mut report = FlapReport { start, ..FlapReport::default() };
         let (send, closings) = mpsc::channel();
-        let (mut edges, mut first_activation) = (schedule.edges().peekable(), Some(first_activation));
+        let mut edges = schedule.edges().peekable();
+        let mut first_activation = Some(first_activation);
         thread::scope(|scope| -> Result<()> {
             while let Some(edge) = edges.next() {
                 if !timer.wait_until(start + edge.at)? {
@@ -137,7 +138,8 @@ impl Flapping {
                 for part in self.fault.active_parts() {
                     if edge.down && matches!(part.plan.fault.kind, Kind::DeadProcess(_) | Kind::Rebooted) {
                         // Closing takes a round trip. The thread is not joined, so that its stack is freed at once.
-                        let (send, waiter) = (send.clone(), waiter.clone());
+                        let send = send.clone();
+                        let waiter = waiter.clone();
                         let started = start_in(scope, move || {
                             let _ = send.send(part.close_connections(&[]));
                             drop(waiter);
@@ -271,7 +273,8 @@ impl FlapReport {
 
     /// The median lateness of the last tenth of the transitions, minus that of the first tenth.
     pub(crate) fn drift_ms(&self) -> f64 {
-        let (all, tenth) = (&self.transitions, self.transitions.len().div_ceil(10));
+        let all = &self.transitions;
+        let tenth = self.transitions.len().div_ceil(10);
         let median =
             |some: &[Transition]| LatencyStats::of(some.iter().map(Transition::late)).median.as_secs_f64() * 1e3;
         median(&all[all.len() - tenth..]) - median(&all[..tenth])

@@ -22,7 +22,8 @@ pub(super) fn terminate_holder(place: &NetnsTarget, fault: &ActiveFault, owner: 
     }
     let program = program(pid).unwrap_or_default();
     if !is_playdead(&program) {
-        let (name, program) = (&fault.name, program.display());
+        let name = &fault.name;
+        let program = program.display();
         bail!(
             "{name} is held by process {pid} ({program}), but heal signals only programs named playdead; stop \
              that process"

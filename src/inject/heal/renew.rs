@@ -54,7 +54,8 @@ pub(crate) fn renew(found: &[Surveyed], name: &Name, lease: Duration) -> Result<
 /// Resets the lease of a fault whose tables belong to the socket `nft`. No other socket can change them.
 pub(in crate::inject) fn renew_owned(plan: &FaultPlan, nft: &Nft, lease: Duration) -> Result<()> {
     Lifetime::Lease(lease).check().map_err(Usage)?;
-    let (name, place) = (&plan.fault.name, in_place(&plan.place.label));
+    let name = &plan.fault.name;
+    let place = in_place(&plan.place.label);
     if !matches!(plan.fault.lifetime, Lifetime::Lease(_)) {
         bail!("{name} {place} has no lease to extend; it lasts until the process holding it exits");
     }

@@ -39,7 +39,8 @@ pub(crate) fn owners<'a>(labels: impl IntoIterator<Item = &'a str>) -> HashMap<S
 pub(in crate::inject) fn in_targets<'a>(
     targets: impl IntoIterator<Item = &'a NetnsTarget>,
 ) -> Result<HashMap<NetnsId, Vec<Details>>> {
-    let (mut wanted, mut has_container) = (HashSet::new(), false);
+    let mut wanted = HashSet::new();
+    let mut has_container = false;
     for target in targets.into_iter().filter(|target| !matches!(target.origin, NetnsSelector::Pod(_))) {
         wanted.insert(target.ns.id()?);
         has_container |= target.origin.is_container();

@@ -24,7 +24,8 @@ pub(super) struct Counters {
 impl Counters {
     /// Counts the packets of the sockets that were opened in `cgroups`, or of all sockets with `None`.
     pub(super) fn add(ns: &NetNs, cgroups: Option<&[ControlGroup]>) -> Result<Self> {
-        let (nft, table) = (Nft::open(ns)?, format!("{OBSERVER_PREFIX}{:08x}", fastrand::u32(..)));
+        let nft = Nft::open(ns)?;
+        let table = format!("{OBSERVER_PREFIX}{:08x}", fastrand::u32(..));
         let mut batch = Builder::new(0);
         batch.add(&observer_rules(&table, cgroups));
         nft.commit(&batch.finalize())?;

@@ -211,8 +211,11 @@ impl ClientObserver {
             .namespaces
             .iter()
             .map(|namespace| Ok(Snapshot::of(&namespace.ns).writable_tcp()?.copied().collect::<Vec<_>>()));
-        let (listed, owners) = (listed.collect::<Result<Vec<_>>>()?, self.processes.sockets());
-        let (mut flows, mut connections, mut own_endpoints) = (BTreeSet::new(), Vec::new(), self.forwarded.clone());
+        let listed = listed.collect::<Result<Vec<_>>>()?;
+        let owners = self.processes.sockets();
+        let mut flows = BTreeSet::new();
+        let mut connections = Vec::new();
+        let mut own_endpoints = self.forwarded.clone();
         let mut listening_ports = BTreeSet::new();
         let bystanders = self.bystanders.update(listed.iter().flatten());
         for (namespace, listed) in self.namespaces.iter_mut().zip(listed) {

@@ -78,7 +78,8 @@ pub(crate) fn partition_faults(
     let is_local = faults.iter().all(|(node, _)| targets[*node].is_some());
     let extent = if is_local { PartitionExtent::Local(shares) } else { PartitionExtent::Hosts(shares) };
     for (_, fault) in &mut faults {
-        (fault.name, fault.partition) = (name.clone(), Some(extent));
+        fault.name = name.clone();
+        fault.partition = Some(extent);
     }
     Ok(faults)
 }

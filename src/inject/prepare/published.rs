@@ -18,7 +18,9 @@ use crate::linux::snapshot::Snapshot;
 /// Fills in [`NodeFacts::published`]. Returns warnings about the containers whose ports are unknown.
 pub(super) fn read_ports(nodes: &mut [NodeFacts], targets: &[Option<&NetnsTarget>]) -> Result<Vec<Note>> {
     let containers = containers::in_targets(targets.iter().flatten().copied())?;
-    let (mut warnings, mut ports, mut publishers) = (Vec::new(), Vec::new(), Vec::new());
+    let mut warnings = Vec::new();
+    let mut ports = Vec::new();
+    let mut publishers = Vec::new();
     for (node, target) in nodes.iter_mut().zip(targets) {
         let Some(target) = target else { continue };
         let found = containers.get(&target.ns.id()?);

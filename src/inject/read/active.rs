@@ -99,7 +99,8 @@ impl ActiveFault {
     pub(crate) fn require_meta(&self) -> Result<&Meta> {
         self.meta.as_ref().with_context(|| {
             let origin = self.version.as_ref().map(|version| format!(" from playdead {version}")).unwrap_or_default();
-            let (name, own) = (&self.name, env!("CARGO_PKG_VERSION"));
+            let name = &self.name;
+            let own = env!("CARGO_PKG_VERSION");
             let caveat = heal_caveat(self.owner.is_some());
             format!("playdead {own} does not recognize this fault{origin}; `playdead heal {name}` removes it{caveat}")
         })
@@ -131,7 +132,8 @@ impl ActiveFault {
 
     /// Describes the problem if the fault is incomplete or switched off.
     pub(crate) fn damage(&self) -> Option<String> {
-        let (left, all) = (self.families.len(), self.meta.as_ref()?.tables);
+        let left = self.families.len();
+        let all = self.meta.as_ref()?.tables;
         if self.with_rules == 0 {
             return Some("rules were removed by another process".into());
         }

@@ -77,7 +77,9 @@ impl ScopeCgroups {
     pub(super) fn in_rules(&self) -> Vec<ControlGroup> {
         let hidden_levels = if cgroup::is_namespaced() { MAX_HIDDEN_LEVELS } else { 0 };
         let at_each_level = |cgroup: &Cgroup| {
-            let (id, level, path) = (cgroup.id().unwrap_or_default(), cgroup.level(), cgroup.nft_path());
+            let id = cgroup.id().unwrap_or_default();
+            let level = cgroup.level();
+            let path = cgroup.nft_path();
             (level..=level + hidden_levels).map(move |level| ControlGroup { id, level, path: path.clone() })
         };
         self.cgroups.keys().flat_map(at_each_level).collect()

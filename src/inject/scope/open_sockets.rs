@@ -35,7 +35,8 @@ pub(in crate::inject) fn record(
     rules: &Ruleset,
 ) -> Result<()> {
     let sets = open_socket_sets(&list(&Snapshot::of(ns), program, fault)?);
-    let (mut batch, mut is_empty) = (Builder::new(0), true);
+    let mut batch = Builder::new(0);
+    let mut is_empty = true;
     for table in &rules.tables {
         for set in sets.iter().filter(|set| table.sets.iter().any(|declared| declared.name == set.name)) {
             batch.add_elements(table.family, &table.name, set);

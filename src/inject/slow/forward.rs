@@ -75,7 +75,8 @@ impl Forwarder {
         self.queue.dropped.overflow += self.tap.take_overflows();
         let mut status = lock(&self.status);
         status.check_lease(timer::now().unwrap_or_default());
-        (status.dropped, status.renewed) = (self.queue.dropped, None);
+        status.dropped = self.queue.dropped;
+        status.renewed = None;
         if let Err(error) = result {
             status.failure = Some(format!("{error:#}"));
         }

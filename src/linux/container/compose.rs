@@ -29,7 +29,8 @@ pub(crate) fn of_project(path: &Path) -> Result<Vec<Details>> {
             (format!("from {}", path.display()), format!("`docker compose -f {} up`", shell::quote(path)))
         };
         let name = name.map(|name| format!(" with {PROJECT_VARIABLE}={name}")).unwrap_or_default();
-        let (wanted, reasons) = (format!("a Docker Compose project {place}{name}"), reasons.join("; "));
+        let wanted = format!("a Docker Compose project {place}{name}");
+        let reasons = reasons.join("; ");
         no_engine(&wanted, !engines.is_empty(), &reasons)?;
         let reasons = if reasons.is_empty() { reasons } else { format!(" ({reasons})") };
         bail!("no running services found for {wanted}; run {command}{reasons}");

@@ -33,7 +33,8 @@ pub(crate) fn control(name: &str, control: Control) -> Result<()> {
     engine_proxy::forget_timeouts();
     let (owner, id) = find(name)?.running_or_stopped(name)?;
     let container = owner.inspect(&[&id])?.pop().with_context(|| format!("container {name:?} was removed"))?;
-    let (is_running, is_paused) = (container.is_running(), container.state.paused);
+    let is_running = container.is_running();
+    let is_paused = container.state.paused;
     match control {
         Control::Kill | Control::Stop if container.host_config.auto_remove => {
             bail!("container {name:?} was started with --rm, so it could not be started again")
@@ -97,7 +98,8 @@ fn change(
 ) -> Result<()> {
     let shown = format!("`{} {} {}`", container.engine.program, arguments.join(" "), container.name());
     run(container, arguments, &shown)?;
-    let (start, mut timeout) = (Instant::now(), EFFECT_TIMEOUT);
+    let start = Instant::now();
+    let mut timeout = EFFECT_TIMEOUT;
     let inspect = || container.engine.inspect(&[&container.id]).with_context(|| format!("cannot confirm {shown}"));
     while !is_done(inspect()?.first()) {
         // Podman's `kill` returns before the container has exited, which is slow if it has much memory to release.

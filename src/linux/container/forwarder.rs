@@ -28,7 +28,8 @@ pub(crate) struct Forwarders {
 impl Forwarders {
     /// Returns `None` if there are none. Does not query the engines.
     pub(crate) fn near(ns: &NetNs) -> Option<Self> {
-        let (id, mut found) = (ns.id().ok()?, Self { has_rootlessport: false, pastas: Vec::new() });
+        let id = ns.id().ok()?;
+        let mut found = Self { has_rootlessport: false, pastas: Vec::new() };
         for (pid, arguments) in ProcessTable::default().command_lines() {
             match arguments.first().and_then(|program| Path::new(program).file_stem()?.to_str()) {
                 Some("rootlessport-child") => {

@@ -222,7 +222,8 @@ impl Listing {
     /// Runs `ps` with these options. Includes a rootless engine of the user who called sudo. Fails if an engine hangs,
     /// because it is likely to have containers.
     pub(super) fn read(options: &[&str], path: Option<&'static str>) -> Result<Self> {
-        let (mut listing, mut ids) = (Self::default(), HashSet::new());
+        let mut listing = Self::default();
+        let mut ids = HashSet::new();
         let caller = if ONLY_USER.get().is_none() { sudo_user()? } else { None };
         for user in std::iter::once(None).chain(caller.map(Some)) {
             for program in if user.is_some() { listing.engines.clone() } else { ENGINES.to_vec() } {

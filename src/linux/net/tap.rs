@@ -63,7 +63,8 @@ impl Tap {
     /// Creates a device named with `prefix` and the lowest free number. Without `offloads`, the kernel segments and
     /// checksums packets before they are captured.
     pub fn open(ns: &NetNs, prefix: &str, offloads: bool) -> Result<Self> {
-        let ((device, name), routes) = (ns.run(|| create(prefix, offloads))??, RouteSocket::open(ns)?);
+        let (device, name) = ns.run(|| create(prefix, offloads))??;
+        let routes = RouteSocket::open(ns)?;
         let index = routes.prepare_tap(&name)?;
         let socket = ns.run(|| capture(index))??;
         Ok(Self { name, index, socket: ManuallyDrop::new(socket), device: ManuallyDrop::new(device), routes })
@@ -71,7 +72,8 @@ impl Tap {
 
     /// Returns `None` if no frame is waiting.
     pub fn receive(&self, buffer: &mut [u8]) -> nix::Result<Option<Captured>> {
-        let (mut control, mut slices) = (nix::cmsg_space!(TimeSpec, u32), [IoSliceMut::new(buffer)]);
+        let mut control = nix::cmsg_space!(TimeSpec, u32);
+        let mut slices = [IoSliceMut::new(buffer)];
         let message = match recvmsg::<()>(self.socket.as_raw_fd(), &mut slices, Some(&mut control), MsgFlags::empty()) {
             Err(Errno::EAGAIN | Errno::EINTR) => return Ok(None),
             message => message?,
@@ -101,7 +103,8 @@ impl Tap {
     /// The frames that did not fit into the socket since the last call.
     pub fn take_overflows(&self) -> u64 {
         let mut stats = libc::tpacket_stats { tp_packets: 0, tp_drops: 0 };
-        let (fd, mut len) = (self.socket.as_raw_fd(), socket_len::<libc::tpacket_stats>());
+        let fd = self.socket.as_raw_fd();
+        let mut len = socket_len::<libc::tpacket_stats>();
         // SAFETY: the kernel writes at most `len` bytes to `stats`.
         unsafe {
             libc::getsockopt(fd, libc::SOL_PACKET, libc::PACKET_STATISTICS, (&raw mut stats).cast(), &raw mut len)
@@ -185,7 +188,8 @@ fn missing(error: io::Error, describe: impl FnOnce(String) -> String) -> Error {
 }
 
 fn enable(socket: &Socket, level: libc::c_int, option: libc::c_int) -> nix::Result<()> {
-    let (on, len): (libc::c_int, _) = (1, socket_len::<libc::c_int>());
+    let on: libc::c_int = 1;
+    let len = socket_len::<libc::c_int>();
     // SAFETY: the kernel reads `len` bytes from `on`.
     Errno::result(unsafe { libc::setsockopt(socket.as_raw_fd(), level, option, (&raw const on).cast(), len) }).map(drop)
 }

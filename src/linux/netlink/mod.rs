@@ -92,7 +92,8 @@ impl NetlinkSocket {
 
     /// Reads up to the acknowledgement or the end of the dump.
     fn read_answer<T>(&self, deadline: Option<Instant>, parse: impl Fn(&[u8]) -> Option<T>) -> nix::Result<Vec<T>> {
-        let (mut answer, mut is_whole) = (Vec::new(), true);
+        let mut answer = Vec::new();
+        let mut is_whole = true;
         let result = self.receive_until(deadline, |message| {
             is_whole &= u16_at(message, 6).is_some_and(|flags| flags & NLM_F_DUMP_INTR == 0);
             let status = status(message);

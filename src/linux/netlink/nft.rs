@@ -223,7 +223,8 @@ impl Nft {
     /// The kernel needs the whole batch in one send. Exceeding the system's buffer limits needs `CAP_NET_ADMIN` in the
     /// initial user namespace.
     fn grow_buffers(&self, length: usize) {
-        let (fd, size) = (&self.socket.fd, length * 2 + DATAGRAM);
+        let fd = &self.socket.fd;
+        let size = length * 2 + DATAGRAM;
         let _ = crate::linux::set_send_buffer(fd, size);
         let _ = crate::linux::set_receive_buffer(fd, size);
     }
@@ -233,7 +234,8 @@ impl Nft {
     fn read_refusals(&self, sent: &Sent) -> Result<Vec<Refused>> {
         let mut refusals = Vec::new();
         let record = |message: &[u8]| {
-            let (status, sequence) = (status(message)?, u32_at(message, 8)?);
+            let status = status(message)?;
+            let sequence = u32_at(message, 8)?;
             if let Err(errno) = status {
                 refusals.push(Refused { errno, what: sent.meaning(sequence).into() });
             }

@@ -79,7 +79,8 @@ pub fn spawn_prepared(
     prepare: impl FnOnce(ProcessId) -> Result<()> + Send,
 ) -> Result<io::Result<Child>> {
     let (mut parent_end, child_end) = UnixStream::pair()?;
-    let (parent_descriptor, signal_end) = (parent_end.as_raw_fd(), child_end.try_clone()?);
+    let parent_descriptor = parent_end.as_raw_fd();
+    let signal_end = child_end.try_clone()?;
     // Otherwise the new process would not see EOF if this one dies.
     before_exec(command, move || Ok(close(parent_descriptor)?));
     wait_before_exec(command, child_end);

@@ -296,7 +296,8 @@ mod tests {
     #[test]
     fn a_socket_is_found_while_others_open_and_close() {
         let open = || Nft::open(&NetNs::current().unwrap()).unwrap();
-        let (ns, kept) = (NetNs::current().unwrap(), [(); 16].map(|()| open()));
+        let ns = NetNs::current().unwrap();
+        let kept = [(); 16].map(|()| open());
         let is_done = AtomicBool::new(false);
         let missed = std::thread::scope(|scope| {
             scope.spawn(|| {

@@ -38,7 +38,8 @@ pub(crate) fn contains(file: &File, text: &str) -> io::Result<bool> {
 pub(crate) fn contains_before(file: &File, text: &str, length: u64) -> io::Result<bool> {
     let length = length.min(file.metadata()?.len());
     let overlap = text.len() as u64;
-    let (stride, mut start) = (BLOCK_BYTES.max(overlap), 0);
+    let stride = BLOCK_BYTES.max(overlap);
+    let mut start = 0;
     loop {
         // Valid UTF-8 cannot match across invalid bytes.
         let block = read(file, start, length.min(start + stride + overlap))?;

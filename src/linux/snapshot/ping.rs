@@ -93,7 +93,8 @@ impl Pinger {
         let mut parts = [IoSliceMut::new(&mut buffer)];
         let fd = self.socket.as_raw_fd();
         let heard = recvmsg::<SockaddrStorage>(fd, &mut parts, Some(&mut control), MsgFlags::empty())?;
-        let (from, bytes) = (heard.address.as_ref().and_then(address), heard.bytes);
+        let from = heard.address.as_ref().and_then(address);
+        let bytes = heard.bytes;
         let hop_limit = heard.cmsgs()?.find_map(|message| match message {
             ControlMessageOwned::Ipv6HopLimit(limit) => u8::try_from(limit).ok(),
             _ => None,

@@ -53,7 +53,8 @@ pub(super) fn adapt(tables: &mut Vec<Table>, fault: &Fault, facts: &NetnsFacts) 
 /// Repeats a rule that tests for TCP payload once for each header length.
 fn without_inner_payload(rule: Rule) -> Vec<Rule> {
     let Some(at) = rule.0.iter().position(|stmt| *stmt == has_payload()) else { return vec![rule] };
-    let (before, after) = (&rule.0[..at], &rule.0[at + 1..]);
+    let before = &rule.0[..at];
+    let after = &rule.0[at + 1..];
     TCP_HEADER_WORDS.map(|words| Rule([before, &has_payload_after_header(words), after].concat())).collect()
 }
 

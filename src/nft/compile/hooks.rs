@@ -30,7 +30,8 @@ impl Compiler<'_> {
         ];
         let [to, from] = [Way::To, Way::From]
             .map(|way| Chain { name: rerouting(way).into(), ..self.peer_chain(way, DropMethod::Reroute) });
-        let (to_rerouted, from_rerouted) = (!to.rules.is_empty(), !from.rules.is_empty());
+        let to_rerouted = !to.rules.is_empty();
+        let from_rerouted = !from.rules.is_empty();
         chains.extend([to, from]);
         let [to, from, refuses] = [0, 1, 2].map(|i| !chains[i].rules.is_empty());
         self.tag_first_packet(&mut chains[0]);
@@ -258,7 +259,8 @@ impl Compiler<'_> {
         };
         let ports = ports_with_rules(self.fault.kind, self.facts);
         let elements = self.facts.devices.iter().chain(ports).chain([&lo]).map(element).collect::<Vec<_>>().into();
-        let (name, key) = (COVERED_SET, covered_key());
+        let name = COVERED_SET;
+        let key = covered_key();
         Set { name, key, data: None, interval: false, timeout: false, dynamic: None, elements }
     }
 

@@ -109,7 +109,8 @@ pub fn compile(fault: &Fault, facts: &NetnsFacts) -> Ruleset {
 
 /// Like [`compile`], for a caller that already has the [`Fault::digest`], which is slow for many peers.
 pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts) -> Ruleset {
-    let (requested, fault) = (fault, &*fallback::with_lease(fault, facts));
+    let requested = fault;
+    let fault = &*fallback::with_lease(fault, facts);
     let sets = [peer_sets(fault), owner::sets(facts), macs::sets(fault, facts), sets::own(facts)].concat();
     let compiler = Compiler { fault, facts, sets };
     let mut tables: Vec<_> = if fault.name.is_companion() {

@@ -241,7 +241,8 @@ impl Compiler<'_> {
 /// word with the flags. So the rule changes the flags byte alone, and keeps the checksum valid by adding the opposite
 /// difference to the urgent pointer, which is 0 in a SYN-ACK and ignored without URG.
 fn syn_ack_to_reset() -> Rule {
-    let (flags, urgent_pointer) = (Key::Raw(Base::Transport, 104, 8), Key::Raw(Base::Transport, 144, 16));
+    let flags = Key::Raw(Base::Transport, 104, 8);
+    let urgent_pointer = Key::Raw(Base::Transport, 144, 16);
     let compensation = !u16::from(RST - SYN);
     rule([
         Stmt::Is(Key::TcpFlags(SYN | ACK), Order::Eq, vec![SYN | ACK]),
@@ -346,7 +347,8 @@ const MYRIAD: u32 = 10_000;
 
 /// The keys of a connection, with the non-peer end first, so that both directions have the same hash.
 fn tuple(way: Way, ip: Ip, ports: bool) -> Vec<Key> {
-    let (other, peer) = ([ip.saddr(), Key::Sport], [ip.daddr(), Key::Dport]);
+    let other = [ip.saddr(), Key::Sport];
+    let peer = [ip.daddr(), Key::Dport];
     let ends = if way == Way::To { [other, peer] } else { [peer, other] };
     ends.into_iter().flat_map(|end| end.into_iter().take(if ports { 2 } else { 1 })).collect()
 }

@@ -117,7 +117,8 @@ impl Builder {
 
     fn add_table(&mut self, table: &Table, shut: bool) {
         const OWNER: u32 = 2;
-        let (family, name) = (table.family, &table.name);
+        let family = table.family;
+        let name = &table.name;
         self.record_change(family, name);
         let place = format!("{} {name}", family.name());
         let object = object::Table::new()

@@ -35,7 +35,8 @@ pub fn parse_established(message: &[u8]) -> Option<TrackedConnection> {
     let state = connection.inside(4).inside(1).get(1)?;
     // The tuple of one direction: 1 is the original direction, and 2 the reply.
     let ends = |direction: u16| {
-        let (addresses, protocol) = (connection.inside(direction).inside(1), connection.inside(direction).inside(2));
+        let addresses = connection.inside(direction).inside(1);
+        let protocol = connection.inside(direction).inside(2);
         let end = |v4: u16, v6: u16, port: u16| {
             let address = match addresses.get(v4) {
                 Some(v4) => IpAddr::from(*v4.first_chunk::<4>()?),
@@ -45,6 +46,7 @@ pub fn parse_established(message: &[u8]) -> Option<TrackedConnection> {
         };
         (protocol.get(1)? == TCP).then_some((end(1, 3, 2)?, end(2, 4, 3)?))
     };
-    let ((from, to), (server, client)) = (ends(1)?, ends(2)?);
+    let (from, to) = ends(1)?;
+    let (server, client) = ends(2)?;
     (state == ESTABLISHED).then_some(TrackedConnection { from, to, server, client })
 }

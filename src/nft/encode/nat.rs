@@ -31,7 +31,8 @@ pub fn parse_dnat(message: &[u8]) -> Option<Dnat> {
         return xt_dnat_address(target.u32(2)?, target.get(3)?).map(Dnat::Address);
     }
     let nat = nat_statement(rule, DNAT)?;
-    let (register, address_size) = (nat.u32(3)?, if nat.u32(2)? == Family::Ip as u32 { 4 } else { 16 });
+    let register = nat.u32(3)?;
+    let address_size = if nat.u32(2)? == Family::Ip as u32 { 4 } else { 16 };
     // The last expression that loads the address register is the one that the statement uses.
     let loads = expressions(rule).filter_map(|(name, data)| match name.as_str() {
         "immediate" if data.u32(1) == Some(register) => read_address(data.inside(2).get(1)?).map(Dnat::Address),

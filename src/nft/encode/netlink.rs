@@ -35,7 +35,8 @@ pub fn messages(datagram: &[u8]) -> impl Iterator<Item = &[u8]> {
 pub(crate) fn attributes(bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     let mut rest = bytes;
     std::iter::from_fn(move || {
-        let (length, kind) = (u16_at(rest, 0)?, u16_at(rest, 2)?);
+        let length = u16_at(rest, 0)?;
+        let kind = u16_at(rest, 2)?;
         let value = rest.get(4..usize::from(length))?;
         rest = rest.get(usize::from(length).next_multiple_of(4)..).unwrap_or_default();
         // Without NLA_F_NESTED and NLA_F_NET_BYTEORDER.

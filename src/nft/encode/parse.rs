@@ -180,7 +180,8 @@ pub fn parse_generation(message: &[u8]) -> Option<u32> {
 pub fn parse_table(message: &[u8]) -> Option<TableInfo> {
     let (family, table) = object(message)?;
     let userdata = table.get(6).unwrap_or_default();
-    let (comment, bounds) = (comment(userdata), text_of(userdata, BOUNDS));
+    let comment = comment(userdata);
+    let bounds = text_of(userdata, BOUNDS);
     let holder = text_of(userdata, HOLDER).and_then(|text| Holder::parse(&text));
     Some(TableInfo { family, name: table.text(1)?, comment, bounds, owner: table.u32(7), holder })
 }
@@ -192,7 +193,8 @@ pub fn parse_counter(message: &[u8]) -> Option<CounterInfo> {
         return None;
     }
     let counted = object.inside(4);
-    let (bytes, packets) = (counted.u64(1)?, counted.u64(2)?);
+    let bytes = counted.u64(1)?;
+    let packets = counted.u64(2)?;
     Some(CounterInfo { table: object.text(1)?, name: object.text(2)?, packets, bytes })
 }
 

@@ -65,7 +65,8 @@ pub(crate) fn call_all<D: DeserializeOwned + Send>(
     operation: &Operation,
     timeout: Duration,
 ) -> (Vec<SessionReport<D>>, Vec<Error>) {
-    let (mut replies, mut errors) = (Vec::new(), Vec::new());
+    let mut replies = Vec::new();
+    let mut errors = Vec::new();
     for result in at_once(nodes.iter().map(|node| || call(node, operation, timeout)).collect()) {
         match result {
             Ok(reply) => replies.push(reply),

@@ -78,7 +78,8 @@ pub(super) fn on_all<T: Send>(
     tasks: impl Iterator<Item = (String, impl FnOnce() -> Result<T> + Send)>,
 ) -> Result<Vec<T>> {
     let (names, tasks): (Vec<_>, Vec<_>) = tasks.unzip();
-    let (mut values, mut failed) = (Vec::new(), Vec::new());
+    let mut values = Vec::new();
+    let mut failed = Vec::new();
     for (name, result) in names.iter().zip(at_once(tasks)) {
         match result {
             Ok(value) => values.push(value),

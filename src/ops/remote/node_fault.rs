@@ -48,7 +48,8 @@ pub(super) struct RemotePart {
 impl RemotePart {
     pub(super) fn new(Host { node, session, hello, clock }: Host, plan: PrepareReply) -> Self {
         let facts = NodeFacts { name: node.name.clone(), ..hello.facts() };
-        let (namespace, session) = (hello.namespace, Arc::new(Mutex::new(session)));
+        let namespace = hello.namespace;
+        let session = Arc::new(Mutex::new(session));
         let is_replaced = Arc::default();
         Self {
             node,
@@ -103,8 +104,10 @@ impl RemotePart {
         if !self.is_held() || !self.has_rules() {
             return Ok(());
         }
-        let (session, name) = (Arc::downgrade(&self.session), self.plan.fault.name.clone());
-        let ((renewer, stopped), is_replaced) = (channel(), Arc::clone(&self.is_replaced));
+        let session = Arc::downgrade(&self.session);
+        let name = self.plan.fault.name.clone();
+        let (renewer, stopped) = channel();
+        let is_replaced = Arc::clone(&self.is_replaced);
         start(move || {
             while stopped.recv_timeout(RENEW_INTERVAL) == Err(RecvTimeoutError::Timeout)
                 && let Some(session) = session.upgrade()
@@ -129,7 +132,8 @@ impl RemotePart {
         struct Counters {
             dropped: DropReport,
         }
-        let (name, mut session) = (&self.plan.fault.name, lock(&self.session));
+        let name = &self.plan.fault.name;
+        let mut session = lock(&self.session);
         if session.capabilities(REPLY_TIMEOUT)?.has(Capability::Outcomes) {
             let outcome: Outcome = session.call(&Operation::Outcome { key: name, heal }, REPLY_TIMEOUT)?;
             return Ok(outcome.into_evidence());
@@ -149,7 +153,9 @@ impl RemotePart {
 
     /// Fails if the fault may still be active. `lease_ends` is for that message.
     pub(super) fn heal(&mut self, lease_ends: Timestamp) -> Result<FaultEvidence> {
-        let (name, node, was_renewed) = (&self.plan.fault.name, &self.node.name, self.renewer.take().is_some());
+        let name = &self.plan.fault.name;
+        let node = &self.node.name;
+        let was_renewed = self.renewer.take().is_some();
         // An expired lease cannot be renewed, so one last renewal proves that there was no gap.
         let has_gap = was_renewed && renew(&mut lock(&self.session), name).is_err();
         if let Ok(mut evidence) = self.evidence(true) {

@@ -56,7 +56,8 @@ pub(crate) fn prepare_fault(nodes: &[Node], resolved: ResolvedRequest) -> Result
 
 fn fault_parts(nodes: &[Node], resolved: &ResolvedRequest, lease: Duration) -> Result<Vec<RemotePart>> {
     let request = &resolved.request;
-    let (mut hosts, mut namespaces) = (Host::connect_all(nodes)?, HashSet::new());
+    let mut hosts = Host::connect_all(nodes)?;
+    let mut namespaces = HashSet::new();
     hosts.retain(|host| namespaces.insert(host.hello.namespace.clone()));
     let allow_host_network = request.allow_host_network;
     // A held fault is a lease on its host, which an identical fault would restart.
@@ -92,8 +93,10 @@ pub(crate) fn prepare_partition(
     request: &PartitionRequest,
     partition: &Partition,
 ) -> Result<RemotePlan> {
-    let (lease, nodes, request, partition) =
-        (lease_for(request.lifetime)?, nodes.to_vec(), request.clone(), partition.clone());
+    let lease = lease_for(request.lifetime)?;
+    let nodes = nodes.to_vec();
+    let request = request.clone();
+    let partition = partition.clone();
     RemotePlan::new(lease, move || partition_parts(&nodes, &request, &partition, lease))
 }
 
@@ -103,7 +106,8 @@ fn partition_parts(
     partition: &Partition,
     lease: Duration,
 ) -> Result<Vec<RemotePart>> {
-    let (overrides, cuts) = (request.overrides, partition.cuts());
+    let overrides = request.overrides;
+    let cuts = partition.cuts();
     // A sender with declared addresses needs no login, so it may be down.
     let needs_login = |node: &&Node| {
         let is_involved =
@@ -139,7 +143,8 @@ fn partition_parts(
         let gone: Vec<_> = replaced.iter().cloned().chain(fault.is_none().then_some(share.name)).collect();
         if fault.is_some() || host.hello.partitions.iter().any(|(name, _)| gone.contains(name)) {
             let allow_host_network = overrides.allow_host_network;
-            let (partition, left_to_others) = (share.partition, LeftToOtherTargets::default());
+            let partition = share.partition;
+            let left_to_others = LeftToOtherTargets::default();
             parts.push((
                 host,
                 Part {

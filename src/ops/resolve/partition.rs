@@ -27,7 +27,9 @@ pub(in crate::ops) fn prepare_partition(
     if is_remote && flap.is_some() {
         bail!(not_remote("flapping", cluster.nodes()));
     }
-    let (mut local, mut absent, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut local = Vec::new();
+    let mut absent = Vec::new();
+    let mut notes = Vec::new();
     let listed = named_groups(cluster, request)?;
     let resolved = cluster.resolve(Node::is_tracked)?;
     let supporting = cluster.supporting_nodes(&resolved);
@@ -167,7 +169,8 @@ fn choose_sides(
         }
         Sides::Split(how) => {
             let non_voters = non_voters(cluster)?;
-            let (members, has_members) = (cluster.member_names(), cluster.members().next().is_some());
+            let members = cluster.member_names();
+            let has_members = cluster.members().next().is_some();
             let supporting: Vec<_> = candidates.extract_if(.., |name| has_members && !members.contains(name)).collect();
             candidates.retain(|name| !non_voters.contains(name));
             Partition::split(names, &candidates, *how, request.seed, request.one_way).map(|mut partition| {

@@ -202,7 +202,10 @@ fn verify_fault(
     from: &[NetnsTarget],
     request: &ProbeRequest,
 ) -> Result<FaultVerdict> {
-    let (looks, differs, not_judged, notes) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let looks = Vec::new();
+    let differs = Vec::new();
+    let not_judged = Vec::new();
+    let notes = Vec::new();
     let mut report = FaultVerdict { status: status.clone(), looks, hits_of_look: None, differs, not_judged, notes };
     let Some(definition) = fault.fault() else {
         report.not_judged.extend(fault.require_meta().err().map(|error| error.to_string()));
@@ -286,7 +289,9 @@ fn plan_probes(fault: &Fault, request: &ProbeRequest) -> Result<(ProbeRequest, O
 /// Returns the expected symptoms and the probes that test for them, or the reason why probing cannot verify the fault.
 /// Excludes probes that need a connection opened before the fault.
 fn expected(fault: &Fault) -> Result<(Expect, Vec<Probe>), &'static str> {
-    let (kind, direction, proto) = (fault.kind, fault.direction, fault.proto);
+    let kind = fault.kind;
+    let direction = fault.direction;
+    let proto = fault.proto;
     if fault.name.is_companion() {
         return Err("these rules affect only NATed connections; probe the Service's address from the client");
     }
@@ -376,8 +381,8 @@ fn skip_taken_over(
 
 /// The peer's address with the first of its ports that `--except` does not spare.
 fn affected_address(fault: &ActiveFault, peer: &ResolvedPeer) -> Option<SocketAddr> {
-    let (address, Ports { first, last }) =
-        (peer.net.addr(), peer.ports.unwrap_or(Ports { first: DISCARD_PORT, last: u16::MAX }));
+    let address = peer.net.addr();
+    let Ports { first, last } = peer.ports.unwrap_or(Ports { first: DISCARD_PORT, last: u16::MAX });
     let port = (first..=last).find(|port| !fault.except.iter().any(|exception| exception.names(address, *port)))?;
     Some(SocketAddr::new(address, port))
 }
@@ -417,7 +422,8 @@ fn verifiable_targets(
     targets: &[SocketAddr],
     report: &mut FaultVerdict,
 ) -> Result<Vec<SocketAddr>> {
-    let (mut usable, is_other_namespace) = (Vec::new(), from.ns.id()? != place.ns.id()?);
+    let mut usable = Vec::new();
+    let is_other_namespace = from.ns.id()? != place.ns.id()?;
     for target in targets {
         let source = in_place(&from.label);
         let reason = match source_address(&from.ns, *target)? {
@@ -455,7 +461,8 @@ fn count_hits(surveyed: &Surveyed, fault: &ActiveFault, direction: Direction, re
     if !after.is_active() {
         report.differs.push("the fault expired during the probe".into());
     }
-    let (to, from) = (after.to.since(fault.to), after.from.since(fault.from));
+    let to = after.to.since(fault.to);
+    let from = after.from.since(fault.from);
     if to.packets + from.packets == 0 {
         match direction {
             Direction::From => report.not_judged.push(NO_INBOUND_PACKET.into()),

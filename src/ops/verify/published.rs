@@ -56,7 +56,8 @@ pub(super) fn probe(
         let current = read(&surveyed.nft)?.into_iter().find(|current| current.name == fault.name);
         Ok(current.as_ref().unwrap_or(fault).hits())
     };
-    let (before, request) = (hits()?, ProbeRequest { only: vec![Probe::Connect], ..request.clone() });
+    let before = hits()?;
+    let request = ProbeRequest { only: vec![Probe::Connect], ..request.clone() };
     for (from, targets) in origins {
         report.looks.push(Look { from: from.label.clone(), report: probe_addresses(&from.ns, targets, &request)? });
     }

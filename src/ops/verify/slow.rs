@@ -22,7 +22,8 @@ impl AddedDelay {
             return Err("a probe can verify a slow link only if every packet is delayed; check the packet counters");
         }
         let passes = if direction == Direction::Both { 2 } else { 1 };
-        let (least, most) = (shape.delay.saturating_sub(shape.jitter), shape.delay + shape.jitter);
+        let least = shape.delay.saturating_sub(shape.jitter);
+        let most = shape.delay + shape.jitter;
         Ok(Self { shape, least: least * passes, most: most * passes })
     }
 

@@ -132,7 +132,8 @@ impl Page {
         let mut taken: Vec<f64> = Vec::new();
         for item in items {
             let has_label = items.len() <= MAX_LABELS || item.paint.fill == FAILED.fill;
-            let (x0, x1) = (self.x(item.from), self.x(item.to).max(self.x(item.from) + 3.0));
+            let x0 = self.x(item.from);
+            let x1 = self.x(item.to).max(self.x(item.from) + 3.0);
             #[expect(clippy::cast_precision_loss, reason = "a few dozen letters")]
             let width = if has_label { item.label.chars().count() as f64 * LETTER } else { -4.0 };
             // A label left of its bar is right-aligned, so that it ends at the bar in any font.
@@ -164,16 +165,20 @@ impl Page {
         let y = self.y + 2.0;
         self.text(LEFT - 6.0, y + 8.0, name, FAINT, &[("text-anchor", "end"), ("font-size", "9")]);
         for (from, to, (height, fill)) in marks {
-            let (x0, x1) = (self.x(*from), self.x(*to));
+            let x0 = self.x(*from);
+            let x1 = self.x(*to);
             self.add(rectangle(x0, y + STRIP - height, (x1 - x0).max(0.5), *height, fill));
         }
         self.y += STRIP + 4.0;
     }
 
     fn axis(&mut self, top: f64) {
-        let (step, mut at, mut grid) = (tick(self.end), 0.0, Group::new());
+        let step = tick(self.end);
+        let mut at = 0.0;
+        let mut grid = Group::new();
         while at <= self.end {
-            let (x, seconds) = (self.x(at), at / 1e3);
+            let x = self.x(at);
+            let seconds = at / 1e3;
             let label = if step < 1000.0 { format!("{seconds:.1} s") } else { format!("{seconds:.0} s") };
             let label = Text::new(label).set("x", round(x)).set("y", round(top + 12.0)).set("fill", FAINT);
             grid = grid.add(line([x, top + 16.0], [x, self.y], "#dddddd")).add(label.set("text-anchor", "middle"));

@@ -53,7 +53,9 @@ fn marks_of_the_axis_are_round_and_few() {
 
 /// The events of one command step.
 fn command_step(exit: Option<u8>, is_background: bool, failed: Option<&str>) -> Vec<Event> {
-    let (command, said, output) = ("exec ./check --all".into(), String::new(), String::new());
+    let command = "exec ./check --all".into();
+    let said = String::new();
+    let output = String::new();
     let command = Event::Command { command, node: None, exit, took_ms: 1.0, said, output };
     let end = Event::End { took_ms: 1.0, failed: failed.map(str::to_owned) };
     let begin = Event::Begin { text: "verify".into(), late_ms: None };

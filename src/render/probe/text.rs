@@ -121,7 +121,8 @@ fn verdict_text(verdict: &Verdict) -> String {
     let mut text = String::new();
     let _ = writeln!(text, "{}: {}", verdict.expect, if verdict.met { "as expected" } else { "NOT as expected" });
     for check in verdict.differing() {
-        let (allowed, seen) = (check.allowed.join("\" or \""), &check.seen);
+        let allowed = check.allowed.join("\" or \"");
+        let seen = &check.seen;
         let _ = writeln!(text, "  {} {}: expected \"{allowed}\", got \"{seen}\"", check.target, check.probe);
     }
     for other in &verdict.also_fits {

@@ -65,7 +65,8 @@ impl ScenarioContext {
     }
 
     pub(in crate::scenario) fn find_aliases(&self, action: &Action) -> Result<FoundAliases> {
-        let (mut found, mut nodes) = (FoundAliases::default(), Vec::new());
+        let mut found = FoundAliases::default();
+        let mut nodes = Vec::new();
         let mut add_peers = |peers: &mut dyn Iterator<Item = &PeerSpec>, selectors: &[TargetSelector]| {
             let has_members = self.cluster.members().next().is_some();
             for alias in peers.filter_map(|peer| self.alias(peer.name()?)).filter(|_| has_members) {
@@ -134,7 +135,8 @@ impl ScenarioContext {
 
     /// An alias adds only the nodes that the list does not have yet.
     fn expand_list(&self, names: &[String], claim: Option<Claim>, aliases: &Aliases) -> Result<Vec<String>> {
-        let (listed, mut expanded) = (self.cluster.expand_groups(names), Vec::new());
+        let listed = self.cluster.expand_groups(names);
+        let mut expanded = Vec::new();
         for name in names {
             let Some(mut nodes) = aliases.get(name).map(<[String]>::to_vec) else {
                 expanded.push(name.clone());

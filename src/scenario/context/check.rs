@@ -115,7 +115,8 @@ impl Checker<'_> {
 
     /// Fails with the first error if the step is invalid whichever nodes its aliases stand for.
     fn with_any_stand_ins(&self, step: &Step, prediction: &Prediction) -> Result<Option<Writes>> {
-        let (is_exact, mut first_error) = (prediction.unresolved.is_empty(), None);
+        let is_exact = prediction.unresolved.is_empty();
+        let mut first_error = None;
         for aliases in prediction.stand_ins() {
             let action = self.context.expand_aliases(&step.action, &aliases);
             match action.and_then(|action| self.action(&action, step.lasts, is_exact)) {
@@ -174,7 +175,8 @@ impl Checker<'_> {
 
     /// Rejects mistyped nodes. Anything that may be an address is left to the run.
     fn side_names(&self, sides: &Sides) -> Result<()> {
-        let (cluster, names) = (&self.context.cluster, sides.names());
+        let cluster = &self.context.cluster;
+        let names = sides.names();
         if names.iter().any(|name| name.contains(['@', '='])) {
             return Ok(());
         }
@@ -196,7 +198,8 @@ impl Checker<'_> {
                 injection.replaces() || earlier.name.as_ref().is_some_and(|name| names.contains(name));
         }
         if let (StepRequest::Partition(request), None) = (injection, planned.step.lasts) {
-            let (step, name) = (planned.id.clone(), names.first().cloned());
+            let step = planned.id.clone();
+            let name = names.first().cloned();
             let may_have_ended = request.lifetime != Lifetime::Held;
             self.partitions.push(EarlierPartition { step, name, groups, may_have_ended });
         }

@@ -93,7 +93,8 @@ pub(in crate::scenario) fn unmet(
     snapshot: &Snapshot,
     steady: &mut Steady,
 ) -> Vec<String> {
-    let (from, mut unmet) = (test.from.as_deref(), Vec::new());
+    let from = test.from.as_deref();
+    let mut unmet = Vec::new();
     for (claim, names) in &test.claims {
         let names = subjects(*claim, names, cluster, |member| snapshot.is_voter(&member.name));
         match claim {
@@ -159,7 +160,8 @@ fn judge(claim: Claim, view: &View) -> Option<String> {
         (Claim::Live | Claim::NotLive, Live::No(reason) | Live::Unknown(reason)) => Some(reason.as_str()),
         _ => view.reason(),
     };
-    let (name, reason) = (&view.node, reason.map(|reason| format!(" ({reason})")).unwrap_or_default());
+    let name = &view.node;
+    let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
     match answer {
         Some(answer) if answer == matches!(claim, Claim::Quorum | Claim::Live | Claim::Able) => None,
         Some(true) => Some(format!("{name} {yes}")),
@@ -205,7 +207,8 @@ impl Steady {
             Some(lasted) if lasted >= duration => Vec::new(),
             Some(lasted) => vec![format!("steady for only {:.2} s", lasted.as_secs_f64())],
             None => {
-                (self.since, self.leadership) = (Some(Instant::now()), leadership);
+                self.since = Some(Instant::now());
+                self.leadership = leadership;
                 vec!["not steady yet".into()]
             }
         }

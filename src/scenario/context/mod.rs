@@ -192,8 +192,8 @@ impl ScenarioContext {
         timeout: Duration,
         cancel: &CancelToken,
     ) -> Result<Snapshot> {
-        let (cluster, observers) =
-            (Arc::clone(&self.cluster), from.iter().cloned().map(Observer::Node).collect::<Vec<_>>());
+        let cluster = Arc::clone(&self.cluster);
+        let observers = from.iter().cloned().map(Observer::Node).collect::<Vec<_>>();
         let check = move || cluster::check_health(evidence, &cluster, &observers, timeout);
         // A check command must not outlive this process, so it cannot be abandoned.
         if self.cluster.members().any(|member| member.check_command().is_some()) {

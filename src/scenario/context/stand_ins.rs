@@ -35,7 +35,8 @@ impl Prediction {
         found: &FoundAliases,
         partitions: &[EarlierPartition],
     ) -> Result<Self> {
-        let (cluster, mut prediction) = (&context.cluster, Self::default());
+        let cluster = &context.cluster;
+        let mut prediction = Self::default();
         for alias in &found.aliases {
             let candidates = match alias {
                 Alias::Role(_) => {

@@ -100,7 +100,8 @@ pub(in crate::scenario) fn condition(condition: &Condition) -> String {
         Test::Recovered(duration) => format!("a steady cluster for {}", seconds(*duration)),
         Test::Probe(probe) => probe.arguments.clone(),
         Test::Command(run) => {
-            let (command, exit) = (first_line(&run.command), run.exit.unwrap_or(0));
+            let command = first_line(&run.command);
+            let exit = run.exit.unwrap_or(0);
             let expected_output =
                 run.output.as_ref().map(|output| format!(" and print {output:?}")).unwrap_or_default();
             format!("`{command}`{} to exit with {exit}{expected_output}", on(run.node.as_ref()))

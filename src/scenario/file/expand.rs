@@ -80,7 +80,8 @@ pub(in crate::scenario) fn plan_for_cluster(
     planner.block(&scenario.steps, "")?;
     // Earlier releases passed `{{ NAME }}` on to tools such as Ansible, so it is an error only if it resembles a
     // variable.
-    let (variables, mut notes) = (variables(&scenario.steps), Vec::new());
+    let variables = variables(&scenario.steps);
+    let mut notes = Vec::new();
     for (name, location) in planner.undefined {
         if variables.iter().any(|variable| is_same_or_misspelt(&name, variable)) {
             return Err(format!("{location}: {}", undefined(&name)));
@@ -136,7 +137,8 @@ impl Planner {
     /// `prefix` starts the numbers of the steps. It is empty for the outermost ones.
     fn block(&mut self, steps: &[Spanned<Step>], prefix: &str) -> Result<(), String> {
         for (index, spanned) in steps.iter().enumerate() {
-            let (step, line) = (spanned.get_ref(), self.lines.number(spanned.span().start));
+            let step = spanned.get_ref();
+            let line = self.lines.number(spanned.span().start);
             let id = format!("{prefix}{}", index + 1);
             let locate = |error: String| format!("{line}: step {id}: {error}");
             step.at.map_or(Ok(()), |at| self.start_at(at, !prefix.is_empty())).map_err(locate)?;

@@ -221,7 +221,9 @@ impl Run {
 
     /// A command with the default settings, which must exit with 0.
     pub(super) fn new(command: String) -> Self {
-        let (within, background, is_shown) = (None, false, false);
+        let within = None;
+        let background = false;
+        let is_shown = false;
         Self { command, node: None, exit: None, any_exit: false, output: None, background, is_shown, within }
     }
 }
@@ -433,7 +435,8 @@ impl TryFrom<Text> for Sleep {
     fn try_from(text: Text) -> Result<Self, String> {
         let text = text.into_string();
         let (least, most) = text.split_once("..").unwrap_or((&text, &text));
-        let (least, most) = (time::pause(least)?, time::pause(most)?);
+        let least = time::pause(least)?;
+        let most = time::pause(most)?;
         if least > most {
             return Err(format!("invalid range {text:?}; put the shorter duration first"));
         }
@@ -523,7 +526,8 @@ impl TryFrom<Raw> for Step {
         ];
         let keys = actions.each_ref().map(|(key, _)| *key).join(", ");
         let mut given = actions.into_iter().filter_map(|(key, action)| Some((key, action?)));
-        let (at, lasts) = (raw.at.map(|time| time.0), raw.r#for.map(|time| time.0));
+        let at = raw.at.map(|time| time.0);
+        let lasts = raw.r#for.map(|time| time.0);
         let is_undone = |action: &Action| match action {
             Action::Inject(_) => true,
             Action::Do(verb, _) => verb.undone_by().is_some(),
@@ -639,9 +643,11 @@ fn field_name(path: &str) -> String {
         let block = rest.strip_prefix(".repeat").map(|inside| (1, inside)).or_else(|| numbered(rest, ".one-of"));
         let Some((block, inside)) = block else { break };
         if let Some((number, inside)) = numbered(inside, ".steps") {
-            (id, rest) = (format!("{id}.{block}.{number}"), inside);
+            id = format!("{id}.{block}.{number}");
+            rest = inside;
         } else if let Some((branch, inside)) = numbered(rest, ".one-of") {
-            (id, rest) = (format!("{id}.{branch}"), inside);
+            id = format!("{id}.{branch}");
+            rest = inside;
         } else {
             break;
         }

@@ -42,7 +42,9 @@ struct Substitution<'a> {
 
 impl Substitution<'_> {
     fn apply(&mut self, text: &str) -> Result<String, String> {
-        let (mut result, mut copied, values) = (String::new(), 0, self.values);
+        let mut result = String::new();
+        let mut copied = 0;
+        let values = self.values;
         for (start, _) in text.match_indices('{') {
             let Some((name, length)) = placeholder(&text[start..]) else { continue };
             if let Some(value) = values.get(name) {

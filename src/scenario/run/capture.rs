@@ -44,7 +44,8 @@ pub(in crate::scenario) fn start(context: &ScenarioContext, record: &Record, gua
 
 fn capture(context: &ScenarioContext, record: &Record, guard: &Guard, node: &str) -> Result<Job> {
     let create = |end: &str| record.create(&format!("pcap/{node}.{end}"))?.context("--pcap needs --out");
-    let (file, said): (File, File) = (create("pcap")?, create("log")?);
+    let file: File = create("pcap")?;
+    let said: File = create("log")?;
     // In a user namespace, there may be no other user to switch to. Elsewhere, `-Z root` crashes tcpdump 4.99.4 of
     // Ubuntu 24.04.
     let user = if Rights::read()?.first_user_namespace { "" } else { "-Z root" };
@@ -72,7 +73,8 @@ pub(super) struct Logs(Vec<(Node, PathBuf, u64)>);
 impl Logs {
     pub(in crate::scenario) fn mark(context: &ScenarioContext) -> Self {
         let logs = context.cluster.nodes().iter().filter_map(|node| {
-            let (node, path) = (node.clone(), node.log.clone()?);
+            let path = node.log.clone()?;
+            let node = node.clone();
             // A missing log may be created by a process that starts during the run.
             let length = open(&node, &path).and_then(|log| Ok(log.metadata()?.len())).unwrap_or(0);
             Some((node, path, length))

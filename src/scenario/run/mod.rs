@@ -100,7 +100,8 @@ fn note_skipped_faults(context: &ScenarioContext, record: &Record) {
     let disruptions = events.iter().filter(|stamped| stamped.event.is_disruption());
     let disruptive: BTreeSet<_> = disruptions.filter_map(|stamped| stamped.step.as_ref()).collect();
     let faults = context.plan.steps.iter().filter(|planned| planned.step.is_storm_fault());
-    let (planned, injected) = (faults.clone().count(), faults.filter(|fault| disruptive.contains(&fault.id)).count());
+    let planned = faults.clone().count();
+    let injected = faults.filter(|fault| disruptive.contains(&fault.id)).count();
     if injected < planned {
         record.add(Event::Note { text: format!("the storm injected {injected} of {planned} planned faults") });
     }

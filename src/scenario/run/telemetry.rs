@@ -31,7 +31,8 @@ impl<'a> Watch<'a> {
         record: &'a Record,
         cancel: &'a CancelToken,
     ) -> Result<Self> {
-        let (last_poll, members) = (Instant::now(), HashMap::new());
+        let last_poll = Instant::now();
+        let members = HashMap::new();
         let mut watch = Self { context, config, record, cancel, last_poll, members, leader: None };
         watch.poll()?;
         Ok(watch)
@@ -67,7 +68,8 @@ impl<'a> Watch<'a> {
         };
         for view in &snapshot.views {
             let now = (state(view), view.able());
-            let (node, from) = (view.node.clone(), view.from.clone());
+            let node = view.node.clone();
+            let from = view.from.clone();
             if self.members.insert((node.clone(), from.clone()), now) != Some(now) {
                 let (state, able) = now;
                 self.record.add_to(

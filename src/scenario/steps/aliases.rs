@@ -48,7 +48,9 @@ impl Resolver {
         reject_tautology(action, &found, is_kept)?;
 
         let is_assertion = matches!(action, Action::Wait(_) | Action::Expect(_) | Action::Probe(_));
-        let (mut roles, mut sides, mut partition) = (Vec::new(), Vec::new(), None);
+        let mut roles = Vec::new();
+        let mut sides = Vec::new();
+        let mut partition = None;
         for alias in &found.aliases {
             match alias {
                 Alias::Role(Role::Followers) if is_kept => {}

@@ -46,7 +46,8 @@ impl StepCommand {
     ) -> Result<Self> {
         let writer = unnamed_file().context("cannot create a temporary file for the command's output")?;
         // Reopen the file to get a separate offset, so that reading does not move the command's write position.
-        let (output, script) = (reopen(&writer)?, context.script(command, node)?);
+        let output = reopen(&writer)?;
+        let script = context.script(command, node)?;
         let ns = if script.via.is_none() { Some(context.with_node_names(node)?) } else { None };
         let job = Job::start_step(script, guard, |shell| {
             if !is_shown {

@@ -113,7 +113,8 @@ impl Runner<'_> {
     pub(in crate::scenario) fn probe(&self, probe: &Probe) -> Result<Verdict> {
         let (request, target) = self.context.prepare_probe(probe)?;
         let peers = request.peers.iter().map(|peer| peer.text.as_str()).collect::<Vec<_>>().join(", ");
-        let (from, start) = (target.label.clone(), Instant::now());
+        let from = target.label.clone();
+        let start = Instant::now();
         let report = self.cancel.run(move || ops::probe_once(&target, &request, || None))??;
         let mut text = format!("{peers}: {}", summarize(&report.observations));
         if let Some(reason) = report.inconclusive() {

@@ -168,7 +168,8 @@ impl<'a> Steps<'a> {
 
     /// An unmet expectation is recorded, and the run continues.
     fn run_step(&mut self, planned: &PlannedStep, late_ms: Option<f64>) -> Result<(), Failure> {
-        let (start, record) = (Instant::now(), self.runner.record);
+        let start = Instant::now();
+        let record = self.runner.record;
         self.runner.step.clone_from(&planned.id);
         record.set_step(Some(&planned.id));
         let step = planned.filled(&self.runner.picked).map_err(|error| anyhow!("step {}: {error}", planned.id))?;
@@ -214,7 +215,8 @@ impl<'a> Steps<'a> {
 
     /// The time for an election is part of `within`, and a role that still has no node is an unmet condition.
     fn condition(&mut self, step: &Step, condition: &Condition, within: Duration) -> Result<(), Failure> {
-        let (start, runner) = (Instant::now(), &self.runner);
+        let start = Instant::now();
+        let runner = &self.runner;
         let verdict = match self.resolver.resolve(runner, &step.action, within)? {
             Ok(Resolved { action: Action::Wait(resolved) | Action::Expect(resolved), partition }) => {
                 let verdict = runner.check_condition(&resolved, start, within)?;

@@ -21,7 +21,8 @@ const READY_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Runner<'_> {
     pub(in crate::scenario) fn restart(&self, spec: &Restart) -> Result<(), Failure> {
-        let (nodes, start) = (self.context.expand_all(&spec.nodes)?, Instant::now());
+        let nodes = self.context.expand_all(&spec.nodes)?;
+        let start = Instant::now();
         match (self.restart_in_order(spec, &nodes), spec.deadlock) {
             (Err(Failure::Deadlock(reason)), true) => {
                 self.record.add(Event::Note { text: format!("as expected: {reason}") });
@@ -108,7 +109,9 @@ impl Runner<'_> {
 
     /// Waits until `node` is ready. `all` lists the nodes of the step, and `later` those that start only after `node`.
     fn wait_ready(&self, spec: &Restart, node: &str, all: &[String], later: &[String]) -> Result<(), Failure> {
-        let (start, test, ready) = (Instant::now(), spec.ready.test(node), describe::ready(&spec.ready));
+        let start = Instant::now();
+        let test = spec.ready.test(node);
+        let ready = describe::ready(&spec.ready);
         loop {
             let remaining = spec.within.0.saturating_sub(start.elapsed());
             let observed = self.evaluate(&test, &mut Steady::default(), remaining.min(READY_CHECK_TIMEOUT))?;
@@ -167,7 +170,8 @@ impl Runner<'_> {
             [] => String::new(),
             absent => format!("; also down, and not part of this restart: {}", absent.join(", ")),
         };
-        let (missing, voters) = (missing.join(" and "), members.len());
+        let missing = missing.join(" and ");
+        let voters = members.len();
         Ok(Some(format!(
             "{qualifier}deadlock: the readiness check of {node} ({check}) {demands} ({quorum_size} of {voters} \
              members), but {missing} will not start until {node} is ready{absent}; use ready = \"live\" or \

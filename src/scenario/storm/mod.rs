@@ -124,7 +124,8 @@ impl Storm {
             steps.push(Step { at: Some(at), lasts, while_running: true, ..step(key, action) });
         }
         let closing_step = |at, name: &str, key, action| {
-            let (at, name) = (Some(at), Some(name.to_owned()));
+            let at = Some(at);
+            let name = Some(name.to_owned());
             self.command.as_ref().map(|_| Step { at, name, while_running: true, ..step(key, action) })
         };
         let mark_quiet = Action::Run(run(": >\"$PLAYDEAD_WORK/quiet\""));
@@ -157,7 +158,8 @@ fn random_action(
 ) -> Result<(&'static str, Action), String> {
     let mut members = members.to_vec();
     rng.shuffle(&mut members);
-    let (victim, kind) = (members[0], kinds[rng.usize(..kinds.len())]);
+    let victim = members[0];
+    let kind = kinds[rng.usize(..kinds.len())];
     // The sides are drawn for every kind, so that later choices do not depend on this one.
     let sides: [_; 2] = members.split_at(1.max(rng.usize(..members.len()))).into();
     let inject = |key, injection| (key, Action::Inject(Inject::Request(Box::new(injection))));

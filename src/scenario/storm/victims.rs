@@ -31,7 +31,9 @@ impl Victims {
         overrides: Overrides,
         can_kill: impl Fn(&Node) -> bool,
     ) -> Result<Self> {
-        let (mut chosen, mut notes, mut has_network) = (cluster.members().cloned().collect(), Vec::new(), true);
+        let mut chosen = cluster.members().cloned().collect();
+        let mut notes = Vec::new();
+        let mut has_network = true;
         let supporting = cluster.separable_supporting_nodes()?;
         if cluster.nodes().iter().all(Node::is_optional) {
             (chosen, has_network) = services(cluster, storm, overrides, &mut notes)?;

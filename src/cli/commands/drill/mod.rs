@@ -100,7 +100,9 @@ fn progress() -> impl FnMut(&Stamped) + Send {
     let bar = if logging::is_verbose() { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
     let bar = bar.with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
     bar.enable_steady_tick(Duration::from_millis(100));
-    let (mut titles, mut count, mut notes) = (BTreeMap::<_, String>::new(), 0, BTreeSet::new());
+    let mut titles = BTreeMap::<_, String>::new();
+    let mut count = 0;
+    let mut notes = BTreeSet::new();
     move |Stamped { step, event, .. }| {
         let round = titles.entry(step.clone()).or_default();
         match event {

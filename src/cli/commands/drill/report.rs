@@ -168,7 +168,8 @@ fn row(round: &RoundReport) -> [String; 6] {
     }
     let time = |ms: f64| format!("{:.1} s", ms / 1e3);
     let is_tested = has_fault && round.result != RoundResult::Untested;
-    let (gap, never_recovered) = (time(round.longest_gap_ms), is_tested && round.recovery_ms.is_none());
+    let gap = time(round.longest_gap_ms);
+    let never_recovered = is_tested && round.recovery_ms.is_none();
     let is_first_sign = |closed: &f64| round.first_error_ms.is_none_or(|error| error > closed + SAME_EVENT_MS);
     let closed = round.closed_ms.filter(is_first_sign).filter(|_| is_tested && !round.failed_over && !round.offline);
     let stuck = round.stuck.first().map(|stuck| format!("(stuck on {})", stuck.remote));

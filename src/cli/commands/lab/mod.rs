@@ -78,7 +78,8 @@ fn run_status(lab: Option<&str>, json: bool) -> Result<ExitCode> {
         None => lab::labs(),
     };
     let look = |lab: String| {
-        let (nodes, seen) = (lab::status(&lab)?, cluster::check_from_agent(&lab, STATUS_TIMEOUT).ok());
+        let nodes = lab::status(&lab)?;
+        let seen = cluster::check_from_agent(&lab, STATUS_TIMEOUT).ok();
         Ok(show::Status { lab, nodes, seen })
     };
     let all = labs.into_iter().map(look).collect::<Result<Vec<_>>>()?;

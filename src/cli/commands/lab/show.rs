@@ -38,7 +38,8 @@ impl Status {
 }
 
 pub(super) fn made(lab: &str, nodes: &[Node], etcd: &EtcdBinary, quorum_after: Duration) -> Rendered {
-    let (logs, seconds) = (lab::log_directory(lab), quorum_after.as_secs_f64());
+    let logs = lab::log_directory(lab);
+    let seconds = quorum_after.as_secs_f64();
     let mut table = table::new(["NODE", "NAMESPACE", "ADDRESSES"]);
     for node in nodes {
         table.add_row([node.name.clone(), node.netns.clone(), addresses(&node.addresses)]);

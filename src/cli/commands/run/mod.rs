@@ -44,7 +44,8 @@ pub(in crate::cli) fn run(selection: &Selection, args: &RunArgs, json: bool) -> 
 pub(in crate::cli) fn storm(selection: &Selection, args: &StormArgs, json: bool) -> Result<ExitCode> {
     let command = Some(shell_command(&args.command)?).filter(|command| !command.is_empty());
     let StormArgs { every, lasts, quiet_end, require_hits, .. } = *args;
-    let (node, kinds) = (args.node.clone(), args.kinds.clone());
+    let node = args.node.clone();
+    let kinds = args.kinds.clone();
     let storm = Storm { command, node, kinds, every, lasts, quiet_end, require_hits };
     run_plan(selection, Path::new("storm"), Some(&storm), &args.play, json)
 }
@@ -148,7 +149,9 @@ pub(in crate::cli) fn guard() -> ExitCode {
 
 /// Makes terminating signals cancel the returned token instead of killing the process.
 pub(super) fn cancel_on_signals() -> Result<CancelToken> {
-    let (signals, cancel, mut first) = (Signals::catch()?, CancelToken::new(), None);
+    let signals = Signals::catch()?;
+    let cancel = CancelToken::new();
+    let mut first = None;
     let token = cancel.clone();
     let on_signal = move |origin: &_| {
         if is_terminating(origin) && first.is_none_or(|first: Instant| first.elapsed() > SIGNAL_DEBOUNCE) {
@@ -163,7 +166,8 @@ pub(super) fn cancel_on_signals() -> Result<CancelToken> {
 /// Renders the final result: the failures and a verdict line, or a JSON document.
 fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: &[Stamped], json: bool) -> String {
     let took = events.last().map_or(0.0, |last| last.ms);
-    let (name, seed) = (&context.name, context.plan.seed);
+    let name = &context.name;
+    let seed = context.plan.seed;
     let failed: Vec<_> = ended.failed.iter().map(|line| mask(line)).collect();
     if json {
         let step = |stamped: &Stamped| match &stamped.event {

@@ -33,7 +33,9 @@ fn injection(text: &str, seed: u64) -> Result<StepRequest> {
         return Ok(StepRequest::Partition(PartitionRequest { lifetime, ..args.request() }));
     }
     let FaultCommand { kind, args, then } = verb.fault().ok_or_else(not_a_fault)?;
-    let (mut request, lifetime, flap) = (args.request(kind), lifetime(&args.commit)?, args.commit.schedule());
+    let mut request = args.request(kind);
+    let lifetime = lifetime(&args.commit)?;
+    let flap = args.commit.schedule();
     match flap {
         Some(_) if !args.commit.flap.flap => bail!(unsupported("--up", "use `flap = \"KIND PEER...\"`")),
         Some(_) => {}

@@ -72,7 +72,8 @@ impl EtcdCluster {
         if let Some(access) = CALLERS_ACCESS.get() {
             return Ok(access.clone());
         }
-        let (tls, credentials) = (TlsFiles::for_etcd_urls().read()?, Check::Etcd.driver().credentials_from_env());
+        let tls = TlsFiles::for_etcd_urls().read()?;
+        let credentials = Check::Etcd.driver().credentials_from_env();
         Ok(Access { tls, credentials, ..Access::default() })
     }
 
@@ -94,7 +95,8 @@ impl EtcdCluster {
     /// Reads the member list from the first of `contacts` that responds. All that respond must be in the same cluster.
     pub(crate) fn discover_any(ns: &NetNs, contacts: &[&str]) -> Result<Self> {
         let results = at_once(contacts.iter().map(|contact| || Self::discover(ns, contact)).collect());
-        let (mut found, mut errors) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut errors = Vec::new();
         for (contact, result) in contacts.iter().zip(results) {
             match result {
                 Ok(cluster) => found.push((contact, cluster)),
@@ -118,7 +120,8 @@ impl EtcdCluster {
     pub(crate) fn refresh(&mut self, timeout: Duration) {
         match list_members(&self.ns, &self.contact, &self.access, timeout) {
             Ok((members, status)) if self.is_same_cluster(&members, &status) => {
-                (self.members, self.contact_status) = (members, status);
+                self.members = members;
+                self.contact_status = status;
             }
             Ok(_) => log::debug!("ignoring the member list of a different etcd cluster"),
             Err(error) => log::debug!("cannot refresh the etcd member list: {error:#}"),
@@ -217,7 +220,8 @@ impl EtcdCluster {
 
     fn listing(&self, member: &Member, access: &Access) -> Result<Listing> {
         let parse = |urls: &[String]| urls.iter().map(|url| Url::parse(url)).collect::<Result<Vec<_>>>();
-        let (client_urls, peer_urls) = (parse(&member.client_urls)?, parse(&member.peer_urls)?);
+        let client_urls = parse(&member.client_urls)?;
+        let peer_urls = parse(&member.peer_urls)?;
         // Members that advertise only local URLs are all on the contact's host.
         let public = peer_urls.iter().chain(&client_urls).find(|url| !url.is_host_local()).unwrap_or(&self.contact);
         let host: Vec<_> = public.resolve(&self.ns)?.iter().map(SocketAddr::ip).collect();

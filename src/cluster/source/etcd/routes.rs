@@ -125,7 +125,9 @@ impl EtcdRoutes {
             (Some(Route::Other(addresses)), ..) => {
                 node.client_port = addresses.first().map(SocketAddr::port);
                 node.access.server_names.extend(self.hosts());
-                (listing.client_addresses, listing.is_guessed, listing.error) = (addresses.clone(), false, None);
+                listing.client_addresses = addresses.clone();
+                listing.is_guessed = false;
+                listing.error = None;
             }
             (_, Some(error), _) => *error = format!("{error}; {HINT}"),
             (None, None, Some(address)) if self.distrusts_advertised => {

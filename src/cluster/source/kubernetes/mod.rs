@@ -113,7 +113,8 @@ impl Found {
         let existing = self.pods(&set.selector())?;
         let entry = |name: String| {
             let mut pod = existing.iter().find(|pod| pod.metadata.name == name).unwrap_or(&set.spec.template).clone();
-            (pod.metadata.name, pod.metadata.namespace) = (name, set.metadata.namespace.clone());
+            pod.metadata.name = name;
+            pod.metadata.namespace = set.metadata.namespace.clone();
             Entry { pod, group: Some(set.metadata.name.clone()), stateful_set: Some(set.clone()) }
         };
         Ok(set.pod_names().into_iter().map(entry).collect())
@@ -121,7 +122,8 @@ impl Found {
 
     /// Labels find only the pods that exist, so a matching pod or template selects its whole StatefulSet.
     fn by_labels(&self, labels: &str) -> Result<Vec<Entry>> {
-        let (pods, mut entries) = (self.pods(labels)?, Vec::new());
+        let pods = self.pods(labels)?;
+        let mut entries = Vec::new();
         for set in self.kubectl.list::<Workload>(&self.kubectl.namespace, "statefulsets", "")? {
             let template = &set.spec.template.metadata.labels;
             let is_in_template = |term: &str| {
@@ -260,7 +262,8 @@ fn server_of(container: &Container) -> Option<Server> {
 /// The DNS names that a member's TLS certificate is likely to have.
 fn server_names(Entry { pod, stateful_set, .. }: &Entry) -> Vec<String> {
     let Some(service) = stateful_set.as_ref().map(|set| &set.spec.service_name) else { return Vec::new() };
-    let (name, namespace) = (&pod.metadata.name, &pod.metadata.namespace);
+    let name = &pod.metadata.name;
+    let namespace = &pod.metadata.namespace;
     let domains = [format!(".{namespace}.svc.cluster.local"), format!(".{namespace}.svc"), String::new()];
     domains.iter().map(|domain| format!("{name}.{service}{domain}")).chain(["localhost".into()]).collect()
 }

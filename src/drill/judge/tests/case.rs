@@ -267,7 +267,8 @@ impl Case {
 
     pub(super) fn sockets(&mut self) -> Activity {
         self.exchanges.sort_by_key(|(at, _)| *at);
-        let (mut activity, mut pending) = (Activity::default(), self.exchanges.iter().peekable());
+        let mut activity = Activity::default();
+        let mut pending = self.exchanges.iter().peekable();
         for now in (0..=END).step_by(SAMPLE_INTERVAL).filter(|now| self.timestamp(*now) == ms(*now)) {
             let exchanges = std::iter::from_fn(|| Some(pending.next_if(|(at, _)| *at <= now)?.1)).collect();
             let connections =

@@ -67,7 +67,8 @@ impl Decision {
         let mut notes = Vec::new();
         if !self.reachable.is_empty() {
             // The option replaces the ports that were detected.
-            let (ports, all) = (short_list(&self.reachable), short_list(self.reachable.union(&self.blocked)));
+            let ports = short_list(&self.reachable);
+            let all = short_list(self.reachable.union(&self.blocked));
             notes.push(Note::gap(format!(
                 "the process at {peer} can still connect out to port {ports}; add --connects-to {all} to block that"
             )));

@@ -62,7 +62,8 @@ fn require_tcp() -> [SockFilter; 10] {
 }
 
 fn require_port_in(ports: &RangeInclusive<u16>) -> [SockFilter; 7] {
-    let (first, last) = (u32::from(*ports.start()), u32::from(*ports.end()));
+    let first = u32::from(*ports.start());
+    let last = u32::from(*ports.end());
     [
         step(LOAD_TCP_HALF_WORD, SOURCE_PORT),
         branch(IF_AT_LEAST, first, 0, 1),

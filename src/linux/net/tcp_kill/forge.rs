@@ -62,8 +62,10 @@ pub(super) struct Forger {
 impl Forger {
     /// `window` is the peer's window field, if it is known.
     pub(super) fn new(ending: &Ending, window: Option<u16>) -> Self {
-        let (peer, client) = (unmapped(ending.peer), unmapped(ending.client));
-        let (peer, client) = (scoped(peer, ending.client), scoped(client, ending.peer));
+        let peer = unmapped(ending.peer);
+        let client = unmapped(ending.client);
+        let peer = scoped(peer, ending.client);
+        let client = scoped(client, ending.peer);
         let (visible_peer, visible_client) = ending.translated.unwrap_or((peer, client));
         Self {
             peer,

@@ -143,7 +143,8 @@ mod tests {
     #[test]
     fn what_is_built_is_read_back_also_when_cut_off() {
         for (from, to) in [("10.0.0.1:2379", "10.0.0.2:40000"), ("[fd00::1]:2379", "[fd00::2]:40000")] {
-            let (from, to): (SocketAddr, SocketAddr) = (from.parse().unwrap(), to.parse().unwrap());
+            let from: SocketAddr = from.parse().unwrap();
+            let to: SocketAddr = to.parse().unwrap();
             let mut tcp = header(from, to, 7, 9, 63);
             let timestamps = Timestamps { value: 3, echo: 4 };
             add_timestamps(&mut tcp, timestamps);
@@ -152,7 +153,9 @@ mod tests {
             for (data, is_empty) in [(&[0; 500][..], false), (&[], true)] {
                 let bytes = packet(from.ip(), to.ip(), ip_fields, tcp.clone(), data).unwrap();
                 let segment = parse(&bytes[..bytes.len().min(100)]).unwrap();
-                let (timestamps, is_reset, is_plain_ack) = (Some(timestamps), false, true);
+                let timestamps = Some(timestamps);
+                let is_reset = false;
+                let is_plain_ack = true;
                 assert_eq!(
                     segment,
                     Segment {
@@ -174,7 +177,8 @@ mod tests {
 
     #[test]
     fn two_families_make_no_packet() {
-        let (from, to): (IpAddr, IpAddr) = ("10.0.0.1".parse().unwrap(), "fd00::2".parse().unwrap());
+        let from: IpAddr = "10.0.0.1".parse().unwrap();
+        let to: IpAddr = "fd00::2".parse().unwrap();
         assert!(
             packet(from, to, IpFields { id: 1, flow_label: 0 }, header((from, 1).into(), (to, 2).into(), 0, 0, 0), &[])
                 .is_err()

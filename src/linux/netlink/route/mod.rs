@@ -300,7 +300,8 @@ fn interface(message: &[u8]) -> Option<Interface> {
 
 fn neighbour(message: &[u8]) -> Option<Neighbour> {
     let RouteNetlinkMessage::NewNeighbour(neighbour) = decode(message)? else { return None };
-    let (mut ip, mut link) = (None, None);
+    let mut ip = None;
+    let mut link = None;
     for attribute in neighbour.attributes {
         match attribute {
             NeighbourAttribute::Destination(NeighbourAddress::Inet(address)) => ip = Some(address.into()),
@@ -355,7 +356,8 @@ mod tests {
 
     #[test]
     fn the_near_end_of_a_point_to_point_address_counts_in_either_order() {
-        let (near, far): (IpAddr, IpAddr) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
+        let near: IpAddr = [10, 0, 0, 1].into();
+        let far: IpAddr = [10, 0, 0, 2].into();
         for swapped in [false, true] {
             let mut message = AddressMessage::default();
             message.header.index = 7;

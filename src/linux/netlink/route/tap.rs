@@ -25,7 +25,8 @@ const FILTER_INFO: u32 = 1 << 16 | 3u16.to_be() as u32;
 impl RouteSocket {
     /// Brings the device up without addresses or a queue. Returns its index.
     pub fn prepare_tap(&self, name: &str) -> Result<u32> {
-        let (index, link) = (self.index(name)?, || LinkUnspec::new_with_name(name));
+        let index = self.index(name)?;
+        let link = || LinkUnspec::new_with_name(name);
         let no_addresses = AfSpecUnspec::Inet6(vec![AfSpecInet6::AddrGenMode(In6AddrGenMode::None)]);
         // This fails only if the kernel has no IPv6.
         let _ = self.set_link(link().append_extra_attribute(LinkAttribute::AfSpecUnspec(vec![no_addresses])).build());
@@ -44,7 +45,8 @@ impl RouteSocket {
     /// Makes the frames that are sent on `tap` arrive on `device`, if their mark has the given bits in `mask`.
     pub fn redirect_to_ingress(&self, tap: u32, (mask, bits): (u32, u32), device: u32) -> Result<()> {
         let mut mirror = TcMirror::default();
-        (mirror.generic.action, mirror.eaction) = (TcActionType::Stolen, TcMirrorActionType::IngressRedir);
+        mirror.generic.action = TcActionType::Stolen;
+        mirror.eaction = TcMirrorActionType::IngressRedir;
         mirror.ifindex = device;
         let mut action = TcAction::default();
         action.attributes = vec![

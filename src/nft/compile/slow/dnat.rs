@@ -39,7 +39,8 @@ impl Compiler<'_> {
             return Vec::new();
         }
         let record = |ip: Ip| {
-            let (set, key) = (ip.name(FLOWS), reply_key(ip, Side::Egress));
+            let set = ip.name(FLOWS);
+            let key = reply_key(ip, Side::Egress);
             rule([is_mark(self.dnat_mark()), Stmt::Update(Update { set, key, timeout: FLOW_TIMEOUT, over: None })])
         };
         let divert = self.affects(Way::To).then(|| goto(divert_chain(Side::Egress, Way::To)));

@@ -3,7 +3,8 @@ use crate::linux::net::tcp_kill::segment;
 use crate::linux::net::tcp_kill::segment::{IpFields, Timestamps};
 
 fn killer(how: How) -> ConnectionKiller {
-    let (peer, client) = ("10.0.0.1:2379".parse().unwrap(), "10.0.0.2:40000".parse().unwrap());
+    let peer = "10.0.0.1:2379".parse().unwrap();
+    let client = "10.0.0.2:40000".parse().unwrap();
     ConnectionKiller::new(Ending { peer, client, how, translated: None }, Some(63), Instant::now())
 }
 
@@ -171,7 +172,8 @@ fn giving_up_still_resets_the_peer_of_a_closed_connection() {
     for (is_confirmed, resets, outcome) in [(true, 1, CloseResult::Ended), (false, 0, CloseResult::NoAnswer)] {
         let mut killer = killer(How::Fin);
         fire_timer(&mut killer);
-        let (reply, confirmation) = (from_peer(&killer, 200, 100), from_client(&killer, 100, 201));
+        let reply = from_peer(&killer, 200, 100);
+        let confirmation = from_client(&killer, 100, 201);
         capture(&mut killer, &reply);
         if is_confirmed {
             capture(&mut killer, &confirmation);

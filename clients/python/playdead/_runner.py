@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from . import Session
-    from ._verdict import Verdict
 
 
 class Run:
@@ -23,8 +22,6 @@ class Run:
         """For each test that has reached its teardown, whether it was skipped or an expected failure."""
         self.session: Session | None = None
         """The session of the test's `playdead` fixture."""
-        self.deferred: list[Verdict] = []
-        """The verdicts that are due when the test function returns."""
 
     def has_only_skipped_since(self, first_test: int) -> bool:
         skips = self.skips[first_test:]

@@ -18,7 +18,7 @@ from types import FrameType
 from typing import TYPE_CHECKING, Any, Callable
 
 from ._errors import Error
-from ._runner import is_skip, run_in_test
+from ._runner import Run, is_skip, run_in_test
 
 if TYPE_CHECKING:
     from . import Session
@@ -77,7 +77,7 @@ class Verdict:
             self._frames = []
         self._session._deferred.append(self)
         if run is not None and not run.is_tearing_down:
-            run.deferred.append(self)
+            due_after_test.setdefault(run, []).append(self)
 
     def give(self, error: BaseException | None) -> None:
         """Gives the verdict on the healed fault. Later calls do nothing."""
@@ -176,6 +176,10 @@ def unwind(steps: Sequence[Step], error: BaseException | None) -> None:
             failure = raised
     if failure is not None:
         raise failure
+
+
+due_after_test: dict[Run, list[Verdict]] = {}
+"""The verdicts that are due when the test function of each run returns."""
 
 
 def give_all(verdicts: Sequence[Verdict], error: BaseException | None) -> None:

@@ -12,7 +12,7 @@ import pytest
 from playdead import Error, Session
 from playdead._runner import Run, run_in_test, runs
 from playdead._scope import check_scope
-from playdead._verdict import Step, attach_note, give_all, unwind
+from playdead._verdict import due_after_test, Step, attach_note, give_all, unwind
 
 __tracebackhide__ = True
 
@@ -77,14 +77,14 @@ def pytest_runtest_teardown() -> Generator[None, Any, None]:
 def _finish_test(error: BaseException | None) -> None:
     """Gives the verdicts before any fixture is torn down, because closing a connection counts as a hit."""
     run = runs[-1]
-    steps: list[Step] = [partial(give_all, run.deferred)]
+    steps: list[Step] = [partial(give_all, due_after_test.setdefault(run, []))]
     if run.session is not None:
         # An open `with` block belongs to a fixture, which ends it.
         steps += [fault._end for fault in run.session._faults if not fault._is_in_with]
     try:
         unwind(steps, error)
     finally:
-        run.deferred.clear()
+        due_after_test.pop(run, None)
 
 
 def _finish_aborted_test(error: BaseException) -> None:

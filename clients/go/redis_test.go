@@ -52,7 +52,7 @@ func idleConnection(t testing.TB) net.Conn {
 	return conn
 }
 
-// Issue 59.
+// The FIN that a fault sends to an idle connection tests nothing until the client reads it.
 func TestRedisConnectionMeetsAFaultOnlyIfTheTestUsesIt(t *testing.T) {
 	const untested = "error: db matched no packets"
 	startRedis(t)

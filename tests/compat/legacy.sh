@@ -29,7 +29,7 @@ test_ssh_config_is_found_beside_the_nodes_file_or_else_in_the_working_directory(
   ends 1 playdead status --nodes rig/ssh.toml; says "-F /run/work/rig/ssh.cfg (exit"
 }
 
-# Issue 37: ssh runs the `ProxyCommand` of its configuration file, so root must not read one that the caller supplies.
+# ssh runs the `ProxyCommand` of its configuration file, so root must not read one that the caller supplies.
 test_ssh_config_in_the_working_directory_is_used_only_with_the_callers_privileges() {
   source "$TESTS/kit/src/sudo.sh"
   hosts 1

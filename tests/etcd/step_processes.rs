@@ -1,4 +1,4 @@
-//! A lab's etcd is not a process of the step that starts it (issue 37).
+//! A lab's etcd is not a process of the step that starts it.
 
 use testkit::cli::program;
 use testkit::labs::Lab;

@@ -4,7 +4,7 @@
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kit/src/sudo.sh"
 
-# Issue 38. The user may run only `playdead session` with sudo.
+# The user may run only `playdead session` with sudo.
 test_scoped_fault_tests_and_healthy_tests_share_one_redis_under_xdist() {
   ip link set lo up
   cp -r "$REPOSITORY/clients/python/tests/shared_redis" "$REPOSITORY/target/tools/python-libraries" .

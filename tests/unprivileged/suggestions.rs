@@ -1,4 +1,4 @@
-//! What playdead suggests for the words of other tools and for typos (issue 42).
+//! What playdead suggests for the words of other tools and for typos.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

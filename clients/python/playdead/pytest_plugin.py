@@ -12,7 +12,7 @@ import pytest
 from playdead import Error, Session
 from playdead._runner import Run, run_in_test, runs
 from playdead._scope import check_scope
-from playdead._verdict import due_after_test, Step, attach_note, give_all, unwind
+from playdead._verdict import Step, attach_note, due_after_test, give_all, unwind
 
 __tracebackhide__ = True
 

@@ -1,4 +1,4 @@
-"""A scoped fault affects one program, and a default scope applies only in the namespace of the tests (issue 38)."""
+"""A scoped fault affects one program, and a default scope applies only in the namespace of the tests."""
 
 import os
 import socket

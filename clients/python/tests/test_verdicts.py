@@ -1,4 +1,4 @@
-"""Every way to end a fault gives its verdict, unless the test is skipped (issue 59)."""
+"""Every way to end a fault gives its verdict, unless the test is skipped."""
 
 import re
 import subprocess

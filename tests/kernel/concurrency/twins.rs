@@ -1,4 +1,4 @@
-//! Identical faults at the same time (issue 37): each gets its own name, counts its hits and outlasts the others.
+//! Identical faults at the same time: each gets its own name, counts its hits and outlasts the others.
 
 use playdead::{Fault, Netns};
 use serde_json::json;

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A tool that never answers ends in one error line, and never counts as an answer (issue 57).
+# A tool that never answers ends in one error line, and never counts as an answer.
 
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kit/src/sudo.sh"

@@ -1,4 +1,4 @@
-"""A redis-py pool meets a fault only if the test uses it (issue 59). Needs `-p pytester` and a Redis at REDIS_PORT."""
+"""A redis-py pool meets a fault only if the test uses it. Needs `-p pytester` and a Redis at REDIS_PORT."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""20 fault tests and 20 healthy tests share one Redis (issue 38). This directory can be copied anywhere.
+"""20 fault tests and 20 healthy tests share one Redis. This directory can be copied anywhere.
 
 It needs pytest-xdist, redis-py and the playdead package:
 

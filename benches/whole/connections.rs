@@ -14,7 +14,7 @@ use socket2::SockRef;
 use crate::Extent;
 use crate::contest::{Contest, Turn};
 use crate::places::{Places, wait_for_cleanup};
-use crate::process::{self, PLAYDEAD};
+use crate::process::{self, playdead};
 use crate::report::Row;
 
 pub(crate) const SERVER: &str = "10.99.0.2:2379";
@@ -52,7 +52,7 @@ fn time_to_last_eof(server: &NetNs, count: usize, death: Death) -> Result<f64> {
     let start = Instant::now();
     let mut killer = match death {
         Death::Real => Command::new("kill").args(["-9", &victim.id().to_string()]).spawn()?,
-        Death::Simulated => Command::new(PLAYDEAD).args(["dead-process", SERVER]).stdout(Stdio::null()).spawn()?,
+        Death::Simulated => Command::new(playdead()).args(["dead-process", SERVER]).stdout(Stdio::null()).spawn()?,
     };
     for client in &mut clients {
         ensure!(client.read(&mut [0])? == 0, "a client read data instead of EOF");
@@ -61,7 +61,7 @@ fn time_to_last_eof(server: &NetNs, count: usize, death: Death) -> Result<f64> {
     ensure!(killer.wait()?.success(), "kill or playdead failed");
     victim.kill()?;
     victim.wait()?;
-    process::line(PLAYDEAD, "--netns /proc/self/ns/net heal")?;
+    process::line(playdead(), "--netns /proc/self/ns/net heal")?;
     Ok(ms)
 }
 

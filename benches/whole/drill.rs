@@ -9,7 +9,7 @@ use anyhow::Result;
 use crate::Extent;
 use crate::contest::{Contest, Turn};
 use crate::places::Places;
-use crate::process::{self, PLAYDEAD};
+use crate::process::{self, playdead};
 use crate::report::Row;
 
 /// Sends a request every 50 ms, and reconnects after an error.
@@ -27,7 +27,7 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let mut turns = [5, 1].map(|jobs| -> Turn {
         let mut words = process::words(&format!("drill 10.99.0.2:7000 --netns {client} --inside --jobs {jobs} {down}"));
         words.extend(["--", "python3", "-c", CLIENT, "10.99.0.2", "--timeout", "0.7"].map(String::from));
-        Box::new(move || Ok(vec![process::output(PLAYDEAD, &words)?.1 / 1e3]))
+        Box::new(move || Ok(vec![process::output(playdead(), &words)?.1 / 1e3]))
     });
     let contest = Contest::hold(3, &mut turns)?;
     Ok(vec![Row::of(&contest, "drill --jobs 5", 0, 0, ("serial drill", 1)).unit("s")])

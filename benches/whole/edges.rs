@@ -10,7 +10,7 @@ use crate::Extent;
 use crate::contest::{Contest, Spread, Turn};
 use crate::one::{BY_NFT, tempfile};
 use crate::places::Places;
-use crate::process::{self, PLAYDEAD, words};
+use crate::process::{self, playdead, words};
 use crate::report::Row;
 
 const CYCLES: u32 = 10;
@@ -31,7 +31,7 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
 fn by_playdead() -> Result<Vec<f64>> {
     let half = format!("{}ms", HALF.as_millis());
     let line = format!("--json flap dead-host 10.99.0.2 --up {half} --down {half} --cycles {CYCLES}");
-    let (told, _) = process::output(PLAYDEAD, &words(&line))?;
+    let (told, _) = process::output(playdead(), &words(&line))?;
     let told: Value = serde_json::from_str(&told)?;
     Ok(vec![told["late_ms"]["median"].as_f64().context("no lateness")?])
 }

@@ -6,7 +6,7 @@ use crate::Extent;
 use crate::contest::{Contest, Turn};
 use crate::one::tempfile;
 use crate::places::Places;
-use crate::process::{self, PLAYDEAD};
+use crate::process::{self, playdead};
 use crate::report::Row;
 
 const FACTOR: usize = 10;
@@ -52,14 +52,14 @@ fn faults(count: usize) -> Result<f64> {
     let places = Places::pair("growth")?;
     let inject = |number: usize| {
         let (netns, high, low) = (places.name(0), number / 250, number % 250 + 1);
-        Ok(process::line(PLAYDEAD, &format!("dead-host 10.100.{high}.{low} --for 1h --netns {netns}"))?.ms)
+        Ok(process::line(playdead(), &format!("dead-host 10.100.{high}.{low} --for 1h --netns {netns}"))?.ms)
     };
     (0..count).map(inject).sum()
 }
 
 fn run_scenario(text: &str) -> Result<f64> {
     let file = tempfile("growth.toml", text)?;
-    let took = process::run(PLAYDEAD, &["run", &file, "--seed", "1"].map(str::to_owned));
+    let took = process::run(playdead(), &["run", &file, "--seed", "1"].map(str::to_owned));
     std::fs::remove_file(&file)?;
     Ok(took?.ms)
 }

@@ -1,7 +1,7 @@
 //! playdead beside what a user would type, whole processes, side by side in one run: `scripts/bench` runs it.
 //!
 //! The contestants of a row take turns, and the ratio of a row is the median of the ratios of its rounds: what disturbs
-//! the machine for longer than a round disturbs both.
+//! the machine for longer than a round disturbs both. Each part then runs again with the previous release.
 
 mod connections;
 mod contest;
@@ -49,6 +49,11 @@ impl Extent {
     }
 }
 
+/// The path of the previous release's binary, which `scripts/bench` builds.
+const PREVIOUS_RELEASE: &str = "PLAYDEAD_BENCH_PREVIOUS";
+/// This part calls the library, so it cannot run another release.
+const IN_PROCESS: &str = "inside";
+
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
 const PARTS: [(&str, Part); 15] = [
@@ -56,7 +61,7 @@ const PARTS: [(&str, Part); 15] = [
     ("one fault", one::rows),
     ("session", session::rows),
     ("leaks", leaks::rows),
-    ("inside", inside::rows),
+    (IN_PROCESS, inside::rows),
     ("peers", peers::rows),
     ("namespaces", many::rows),
     ("edges", edges::rows),
@@ -77,16 +82,29 @@ fn main() -> Result<()> {
     let words: Vec<_> = std::env::args().skip(1).filter(|word| word != "--bench").collect();
     let extent = if words.iter().any(|word| word == "--quick") { Extent::Quick } else { Extent::Full };
     let named: Vec<_> = words.iter().filter(|word| !word.starts_with("--")).collect();
+    let previous = std::env::var(PREVIOUS_RELEASE);
+    let previous = &*previous.with_context(|| format!("{PREVIOUS_RELEASE} is not set; use scripts/bench"))?.leak();
+    let (version, _) = process::output(previous, &["--version".into()])?;
+    let version = version.split_whitespace().nth(1).context("the previous release has printed no version")?;
+
     let mut rows = Vec::new();
     for (name, part) in PARTS {
         if named.is_empty() || named.iter().any(|word| name.contains(word.as_str())) {
             eprintln!("bench: {name}");
-            rows.extend(part(extent).with_context(|| format!("in the part {name:?}"))?);
+            let mut measured = part(extent).with_context(|| format!("in the part {name:?}"))?;
+            if name != IN_PROCESS {
+                let earlier = process::with_playdead(previous, || part(extent));
+                report::add_previous(
+                    &mut measured,
+                    &earlier.with_context(|| format!("in the part {name:?} of {version}"))?,
+                );
+            }
+            rows.extend(measured);
         }
     }
-    print!("{}", report::text(&rows));
+    print!("{}", report::text(&rows, version));
     if let Some(file) = std::env::var_os("PLAYDEAD_BENCH_TABLE").map(PathBuf::from) {
-        let text = format!("{}\n{}", summary::markdown(&rows)?, report::markdown(&rows));
+        let text = format!("{}\n{}", summary::markdown(&rows, version)?, report::markdown(&rows, version));
         std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
     }
     Ok(())

@@ -11,7 +11,7 @@ use crate::Extent;
 use crate::contest::{Contest, Turn};
 use crate::one::tempfile;
 use crate::places::{Places, ip};
-use crate::process::{self, PLAYDEAD, words};
+use crate::process::{self, playdead, words};
 use crate::report::Row;
 
 fn address(number: usize) -> String {
@@ -93,11 +93,11 @@ fn compare(count: usize, goal: f64, rounds: usize) -> Result<Vec<Row>> {
 }
 
 fn by_playdead(nodes: &Nodes) -> Result<Vec<f64>> {
-    let (made, partition) = process::output(PLAYDEAD, &nodes.words("partition"))?;
+    let (made, partition) = process::output(playdead(), &nodes.words("partition"))?;
     let made: Value = serde_json::from_str(&made)?;
     let spread = made["spread_ms"].as_f64().context("no spread")?;
-    let (_, status) = process::output(PLAYDEAD, &nodes.words("status"))?;
-    let (_, heal) = process::output(PLAYDEAD, &nodes.words("heal"))?;
+    let (_, status) = process::output(playdead(), &nodes.words("status"))?;
+    let (_, heal) = process::output(playdead(), &nodes.words("heal"))?;
     Ok(vec![partition, spread, status, heal])
 }
 

@@ -6,7 +6,7 @@ use playdead::linux::netns::NetNs;
 use crate::Extent;
 use crate::contest::{Contest, Turn};
 use crate::places::{Places, prefix, wait_for_cleanup};
-use crate::process::{self, PLAYDEAD};
+use crate::process::{self, playdead};
 use crate::report::Row;
 
 /// What a user would type for the same: silence in both directions.
@@ -38,8 +38,8 @@ fn contestants(file: &str, same: &Same) -> [Contestant; CONTESTANTS] {
     let one = |program, line: &str| vec![(program, line.to_owned())];
     let playdead = Contestant {
         name: "playdead",
-        apply: one(PLAYDEAD, "dead-host 10.99.0.2"),
-        heal: one(PLAYDEAD, "--netns /proc/self/ns/net heal"),
+        apply: one(playdead(), "dead-host 10.99.0.2"),
+        heal: one(playdead(), "--netns /proc/self/ns/net heal"),
     };
     let nft = Contestant {
         name: "nft -f, nft delete table",
@@ -106,7 +106,7 @@ impl Same {
     /// Those of a fault, made by these words in that namespace.
     pub(crate) fn as_by(ns: &NetNs, of: &str, apply: &[String]) -> Result<Self> {
         let words = [apply, &process::words("--dry-run")].concat();
-        let (rules, _) = ns.run(|| process::output(PLAYDEAD, &words))??;
+        let (rules, _) = ns.run(|| process::output(playdead(), &words))??;
         let tables = rules.lines().filter_map(|line| Some(line.strip_prefix("table ")?.trim_end_matches(" {")));
         let deletions: Vec<_> = tables.map(|table| format!("delete table {table}\n")).collect();
         ensure!(!deletions.is_empty(), "no table in what it would write");

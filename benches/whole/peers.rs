@@ -11,7 +11,7 @@ use crate::Extent;
 use crate::contest::{Contest, Turn};
 use crate::one::{Same, tempfile};
 use crate::places::{Places, wait_for_cleanup};
-use crate::process::{self, PLAYDEAD, words};
+use crate::process::{self, playdead, words};
 use crate::report::Row;
 
 /// How peers are written.
@@ -116,7 +116,10 @@ fn compare(form: Form, count: u32, rounds: usize) -> Result<Vec<Row>> {
     let mut turns: Vec<Turn> = vec![
         Box::new(|| {
             let heal = words("--netns /proc/self/ns/net heal");
-            turn(&here, [(PLAYDEAD, &apply), (PLAYDEAD, &words("--netns /proc/self/ns/net status")), (PLAYDEAD, &heal)])
+            turn(
+                &here,
+                [(playdead(), &apply), (playdead(), &words("--netns /proc/self/ns/net status")), (playdead(), &heal)],
+            )
         }),
         Box::new(|| {
             let [apply, list, heal] =
@@ -172,13 +175,13 @@ fn check(ns: &NetNs, apply: &[String], form: Form, count: u32) -> Result<()> {
         Form::Range => 2 * count,
     };
     ns.run(|| -> Result<()> {
-        process::run(PLAYDEAD, apply)?;
+        process::run(playdead(), apply)?;
         let (listed, _) = process::output("nft", &words("-j list sets inet"))?;
         let document: serde_json::Value = serde_json::from_str(&listed)?;
         let sets =
             document["nftables"].as_array().into_iter().flatten().filter_map(|one| one["set"]["elem"].as_array());
         let most = sets.map(Vec::len).max().unwrap_or_default();
-        process::line(PLAYDEAD, "--netns /proc/self/ns/net heal")?;
+        process::line(playdead(), "--netns /proc/self/ns/net heal")?;
         ensure!(most == wanted as usize, "the kernel has {most} elements of {wanted}");
         Ok(())
     })?

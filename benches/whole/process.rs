@@ -1,12 +1,27 @@
 //! Whole processes: how long from their start to their end, and how much memory at most.
 
 use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 
-/// The program under test.
-pub(crate) const PLAYDEAD: &str = env!("CARGO_BIN_EXE_playdead");
+pub(crate) const THIS_BUILD: &str = env!("CARGO_BIN_EXE_playdead");
+
+static UNDER_TEST: Mutex<&str> = Mutex::new(THIS_BUILD);
+
+/// The path of the program under test.
+pub(crate) fn playdead() -> &'static str {
+    *UNDER_TEST.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs `measure` with another build as the program under test.
+pub(crate) fn with_playdead<T>(path: &'static str, measure: impl FnOnce() -> T) -> T {
+    *UNDER_TEST.lock().unwrap_or_else(PoisonError::into_inner) = path;
+    let result = measure();
+    *UNDER_TEST.lock().unwrap_or_else(PoisonError::into_inner) = THIS_BUILD;
+    result
+}
 
 /// The program is only to run another one and to tell how much memory that had.
 const PEAK: &str = "PLAYDEAD_BENCH_PEAK";

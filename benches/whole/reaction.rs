@@ -14,7 +14,7 @@ use crate::Extent;
 use crate::contest::{Contest, Turn};
 use crate::one::tempfile;
 use crate::places::Places;
-use crate::process::{self, PLAYDEAD};
+use crate::process::{self, playdead};
 use crate::report::Row;
 
 /// Returns a time in milliseconds.
@@ -35,29 +35,29 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let scenario = tempfile("reaction-scenario", &format!("nodes.a.netns = \"{}\"\n{steps}\n", places.name(0)))?;
     let repeat = "steps = [{ repeat = { times = 20000, steps = [{ sleep = \"0s\" }] } }]";
     let long = tempfile("reaction-long", &format!("seed = 1\nnodes.a.netns = \"{}\"\n{repeat}\n", places.name(0)))?;
-    let directory = Path::new(PLAYDEAD).parent().context("playdead has no directory")?.display();
+    let directory = Path::new(playdead()).parent().context("playdead has no directory")?.display();
     let sleeper = |signal| time_to_exit("sh", &["-c", "echo; exec sleep 60"], signal);
     let rows = vec![
         compare(
             "quorum of 3 hung nodes, timeout 300 ms",
-            &|| Ok(process::line(PLAYDEAD, &format!("quorum --nodes {nodes} --timeout 300ms"))?.ms),
+            &|| Ok(process::line(playdead(), &format!("quorum --nodes {nodes} --timeout 300ms"))?.ms),
             "sleep 0.3",
             &|| Ok(process::line("sleep", "0.3")?.ms),
         )?,
         compare(
             "--hold, exit after SIGKILL",
-            &|| time_to_exit(PLAYDEAD, &["dead-host", "10.99.0.2", "--hold"], Signal::SIGKILL),
+            &|| time_to_exit(playdead(), &["dead-host", "10.99.0.2", "--hold"], Signal::SIGKILL),
             "sleep",
             &|| sleeper(Signal::SIGKILL),
         )?,
         compare(
             "run, exit after SIGTERM",
-            &|| time_to_exit(PLAYDEAD, &["run", &scenario], Signal::SIGTERM),
+            &|| time_to_exit(playdead(), &["run", &scenario], Signal::SIGTERM),
             "sleep",
             &|| sleeper(Signal::SIGTERM),
         )?,
         compare("run of 20,000 steps with --out", &|| time_with_record(&long), "without --out", &|| {
-            Ok(process::line(PLAYDEAD, &format!("run {long}"))?.ms)
+            Ok(process::line(playdead(), &format!("run {long}"))?.ms)
         })?,
         compare(
             "2 remote nodes, first to last cut",
@@ -87,7 +87,7 @@ fn time_to_exit(program: &str, arguments: &[&str], signal: Signal) -> Result<f64
 
 fn time_with_record(scenario: &str) -> Result<f64> {
     let record = format!("{scenario}.record");
-    let took = process::line(PLAYDEAD, &format!("run {scenario} --out {record}"))?;
+    let took = process::line(playdead(), &format!("run {scenario} --out {record}"))?;
     std::fs::remove_dir_all(record)?;
     Ok(took.ms)
 }
@@ -99,8 +99,8 @@ fn partition_spread(places: &Places, selector: impl Fn(&str) -> String) -> Resul
         &format!("nodes.a.{}\nnodes.b.{}\n", selector(places.name(0)), selector(places.name(1))),
     )?;
     let (report, _) =
-        process::output(PLAYDEAD, &process::words(&format!("--json --nodes {nodes} partition a b --for 1m")))?;
-    process::line(PLAYDEAD, &format!("--nodes {nodes} heal"))?;
+        process::output(playdead(), &process::words(&format!("--json --nodes {nodes} partition a b --for 1m")))?;
+    process::line(playdead(), &format!("--nodes {nodes} heal"))?;
     std::fs::remove_file(nodes)?;
     serde_json::from_str::<serde_json::Value>(&report)?["spread_ms"].as_f64().context("no spread_ms")
 }

@@ -17,6 +17,23 @@ pub(crate) struct Row {
     pub(crate) unit: &'static str,
     /// The ratio that is aimed at, or without another the figure.
     pub(crate) goal: Option<f64>,
+    pub(crate) previous: Option<Previous>,
+}
+
+/// The medians of the previous release in the same comparison.
+#[derive(Clone, Copy)]
+pub(crate) struct Previous {
+    pub(crate) figure: f64,
+    /// Over the baseline of its own rounds.
+    pub(crate) ratio: Option<f64>,
+}
+
+/// `earlier` are the same rows, measured with the previous release.
+pub(crate) fn add_previous(rows: &mut [Row], earlier: &[Row]) {
+    for (row, earlier) in rows.iter_mut().zip(earlier) {
+        let ratio = earlier.beside.as_ref().map(|(_, _, ratio)| ratio.median);
+        row.previous = Some(Previous { figure: earlier.ours.median, ratio });
+    }
 }
 
 impl Row {
@@ -26,12 +43,19 @@ impl Row {
         let theirs = contest.spread(other, figure);
         let ratio = contest.ratio(who, other, figure);
         let ours = contest.spread(who, figure);
-        Self { what: what.into(), ours, beside: Some((name.into(), theirs, ratio)), unit: "ms", goal: None }
+        Self {
+            what: what.into(),
+            ours,
+            beside: Some((name.into(), theirs, ratio)),
+            unit: "ms",
+            goal: None,
+            previous: None,
+        }
     }
 
     /// A figure beside which there is nothing.
     pub(crate) fn alone(what: &str, ours: Spread, unit: &'static str) -> Self {
-        Self { what: what.into(), ours, beside: None, unit, goal: None }
+        Self { what: what.into(), ours, beside: None, unit, goal: None, previous: None }
     }
 
     pub(crate) fn unit(self, unit: &'static str) -> Self {
@@ -42,8 +66,8 @@ impl Row {
         Self { goal: Some(goal), ..self }
     }
 
-    fn cells(&self) -> [String; 6] {
-        let (unit, number) = (self.unit, number);
+    fn cells(&self) -> [String; 8] {
+        let unit = self.unit;
         let (name, theirs, ratio) = match &self.beside {
             None => (String::new(), String::new(), String::new()),
             Some((name, theirs, ratio)) => (
@@ -57,7 +81,19 @@ impl Row {
             (Some(goal), Some(_)) => format!("{goal}"),
             (Some(goal), None) => format!("{goal} {unit}"),
         };
-        [self.what.clone(), format!("{} {unit}", number(self.ours.median)), name, theirs, ratio, goal]
+        let ours = format!("{} {unit}", number(self.ours.median));
+        let previous = self.previous.map(|previous| format!("{} {unit}", number(previous.figure)));
+        let previous_ratio = self.previous.and_then(|previous| previous.ratio).map(|ratio| format!("{ratio:.2}"));
+        [
+            self.what.clone(),
+            ours,
+            name,
+            theirs,
+            ratio,
+            goal,
+            previous.unwrap_or_default(),
+            previous_ratio.unwrap_or_default(),
+        ]
     }
 }
 
@@ -72,11 +108,11 @@ pub(crate) fn number(value: f64) -> String {
     }
 }
 
-pub(crate) fn text(rows: &[Row]) -> String {
+pub(crate) fn text(rows: &[Row], previous: &str) -> String {
     let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(HEAD);
+    table.load_style(presets::NOTHING).set_header([&HEAD[..], &[previous, "ITS RATIO"]].concat());
     table.add_rows(rows.iter().map(Row::cells));
-    for right in [1, 3, 4, 5] {
+    for right in [1, 3, 4, 5, 6, 7] {
         if let Some(column) = table.column_mut(right) {
             column.set_cell_alignment(CellAlignment::Right);
         }
@@ -84,9 +120,11 @@ pub(crate) fn text(rows: &[Row]) -> String {
     format!("{table}\n")
 }
 
-pub(crate) fn markdown(rows: &[Row]) -> String {
-    let mut text = String::from("| task | playdead | baseline | baseline result | ratio (quartiles) | goal |\n");
-    text.push_str("| --- | ---: | --- | ---: | ---: | ---: |\n");
+pub(crate) fn markdown(rows: &[Row], previous: &str) -> String {
+    let mut text = format!(
+        "| task | playdead | baseline | baseline result | ratio (quartiles) | goal | {previous} | its ratio |\n"
+    );
+    text.push_str("| --- | ---: | --- | ---: | ---: | ---: | ---: | ---: |\n");
     for row in rows {
         let _ = writeln!(text, "| {} |", row.cells().join(" | "));
     }

@@ -8,12 +8,14 @@ use anyhow::{Context, Result, ensure};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use playdead::linux::netns::NetNs;
+use playdead::linux::process::cgroup::scope;
 use serde_json::{Value, json};
 
 use crate::Extent;
+use crate::connections::{SERVER, start_server};
 use crate::contest::{Contest, Turn};
 use crate::places::Places;
-use crate::process::PLAYDEAD;
+use crate::process::playdead;
 use crate::report::Row;
 
 /// The path of 0.3.0's binary, which `scripts/bench` builds.
@@ -23,6 +25,7 @@ const CYCLES: u32 = 30;
 pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let baseline = std::env::var(BASELINE).with_context(|| format!("{BASELINE} is not set; use scripts/bench"))?;
     let places = &Places::pair("session")?;
+    let client = &places.open(0)?;
     let mut turns = [250, 25].map(|count| -> Turn { Box::new(move || Ok(vec![cpu_ms_for_faults(places, count)?])) });
     let contest = Contest::hold(extent.rounds(15), &mut turns)?;
     let mut rows = vec![Row::of(&contest, "session, CPU time for 250 faults", 0, 0, ("25 faults", 1)).goal(12.0)];
@@ -30,20 +33,44 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
         let inject = json!({ "do": "inject", "kind": kind, "peers": ["10.99.0.2"], "name": "cycle" });
         let mut optional = inject.clone();
         optional["require-hits"] = false.into();
-        let mut turns = [(PLAYDEAD, &inject), (PLAYDEAD, &optional), (baseline.as_str(), &inject)]
-            .map(|(program, inject)| -> Turn { Box::new(move || Ok(vec![ms_per_cycle(places, program, inject)?])) });
+        let mut turns = [(playdead(), &inject), (playdead(), &optional), (baseline.as_str(), &inject)]
+            .map(|(program, inject)| -> Turn { Box::new(move || Ok(vec![ms_per_cycle(client, program, inject)?])) });
         let contest = Contest::hold(extent.rounds(15), &mut turns)?;
 
         let title = format!("session, inject and heal {kind}");
-        rows.push(Row::of(&contest, &title, 0, 0, ("0.3.0", 2)).goal(2.0));
-        rows.push(Row::of(&contest, &format!("{title}, hits optional"), 0, 1, ("0.3.0", 2)));
+        rows.push(Row::of(&contest, &title, 0, 0, ("0.3.0", 2)).goal(1.25));
+        rows.push(Row::of(&contest, &format!("{title}, hits optional"), 0, 1, ("0.3.0", 2)).goal(1.0));
     }
+    rows.push(moved_server_row(extent, &places.open(1)?, &baseline)?);
     Ok(rows)
+}
+
+/// The server shares the cgroup of this process, so each cycle moves it to its own and back.
+fn moved_server_row(extent: Extent, ns: &NetNs, baseline: &str) -> Result<Row> {
+    let (mut server, _) = start_server(ns, 0)?;
+    let inject = &json!({ "do": "inject", "kind": "dead-process", "peers": [SERVER], "name": "cycle" });
+    let mut turns = [playdead(), baseline]
+        .map(|program| -> Turn { Box::new(move || Ok(vec![ms_per_cycle(ns, program, inject)?])) });
+    let contest = check_move(ns, inject, &server).and_then(|()| Contest::hold(extent.rounds(15), &mut turns));
+    server.kill()?;
+    server.wait()?;
+
+    let title = "session, inject and heal dead-process on a server that must move";
+    Ok(Row::of(&contest?, title, 0, 0, ("0.3.0", 1)).goal(1.3))
+}
+
+fn check_move(ns: &NetNs, inject: &Value, server: &Child) -> Result<()> {
+    let mut session = Session::start(ns, playdead())?;
+    session.request(inject)?;
+    let cgroups = std::fs::read_to_string(format!("/proc/{}/cgroup", server.id()))?;
+    session.end()?;
+    ensure!(cgroups.contains(scope::PREFIX), "the server was not moved; this needs a writable cgroup v2");
+    Ok(())
 }
 
 /// The user and system time of a session that injects `count` faults, and then heals them one by one.
 fn cpu_ms_for_faults(places: &Places, count: u8) -> Result<f64> {
-    let (before, mut session) = (cpu_ms_of_children()?, Session::start(&places.open(0)?, PLAYDEAD)?);
+    let (before, mut session) = (cpu_ms_of_children()?, Session::start(&places.open(0)?, playdead())?);
     for number in 1..=count {
         session.inject("dead-host", &format!("10.100.0.{number}"), &format!("fault{number}"))?;
     }
@@ -53,8 +80,8 @@ fn cpu_ms_for_faults(places: &Places, count: u8) -> Result<f64> {
 }
 
 /// The mean, so that a wait counts even if it occurs only in some cycles.
-fn ms_per_cycle(places: &Places, program: &str, inject: &Value) -> Result<f64> {
-    let mut session = Session::start(&places.open(0)?, program)?;
+fn ms_per_cycle(ns: &NetNs, program: &str, inject: &Value) -> Result<f64> {
+    let mut session = Session::start(ns, program)?;
     session.request(&json!({ "do": "capabilities" }))?;
     let start = Instant::now();
     for _ in 0..CYCLES {

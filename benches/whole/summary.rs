@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use crate::report::{Row, number};
 
 /// The task and baseline in the table, followed by their names in the full results.
-const ROWS: [[&str; 4]; 23] = [
+const ROWS: [[&str; 4]; 24] = [
     ["`dead-process`, 1 connection", "`kill -9`", "dead-process, until the last EOF of 1", "kill -9"],
     ["`dead-process`, 100 connections", "`kill -9`", "dead-process, until the last EOF of 100", "kill -9"],
     ["`dead-process`, 2,000 connections", "`kill -9`", "dead-process, until the last EOF of 2000", "kill -9"],
@@ -17,6 +17,12 @@ const ROWS: [[&str; 4]; 23] = [
     ["Inject/heal, 50 times", "nft", "one fault, 50 cycles back to back", NFT],
     ["Session inject/heal, `dead-host`", "0.3.0", "session, inject and heal dead-host", "0.3.0"],
     ["The same, `require-hits: false`", "0.3.0", "session, inject and heal dead-host, hits optional", "0.3.0"],
+    [
+        "Session inject/heal, `dead-process`",
+        "0.3.0",
+        "session, inject and heal dead-process on a server that must move",
+        "0.3.0",
+    ],
     ["Session inject/heal, `slow`", "0.3.0", "session, inject and heal slow:delay=10ms", "0.3.0"],
     ["Session CPU time, 250 faults", "25 faults", "session, CPU time for 250 faults", "25 faults"],
     ["Leak check, 100 sockets, on the client", "", "leak check, 100 sockets, on the client, added CPU time", ""],
@@ -40,8 +46,9 @@ const ROWS: [[&str; 4]; 23] = [
 const NFT: &str = "nft -f, nft delete table";
 
 /// Fails if `rows` lacks one of the results.
-pub(crate) fn markdown(rows: &[Row]) -> Result<String> {
-    let mut text = String::from("| Task | Compared with | playdead | Baseline | Ratio |\n|---|---|--:|--:|--:|\n");
+pub(crate) fn markdown(rows: &[Row], previous: &str) -> Result<String> {
+    let mut text =
+        format!("| Task | Compared with | playdead | Baseline | Ratio | In {previous} |\n|---|---|--:|--:|--:|--:|\n");
     for [task, baseline, full_task, full_baseline] in ROWS {
         let is_wanted =
             |row: &&Row| row.what == full_task && row.beside.as_ref().map_or("", |(name, ..)| name) == full_baseline;
@@ -50,7 +57,9 @@ pub(crate) fn markdown(rows: &[Row]) -> Result<String> {
         let comparison =
             row.beside.as_ref().map(|(_, theirs, ratio)| (figure(theirs.median), ratio_text(ratio.median)));
         let (theirs, ratio) = comparison.unwrap_or_default();
-        writeln!(text, "| {task} | {baseline} | {} | {theirs} | {ratio} |", figure(row.ours.median))?;
+        let before = row.previous.with_context(|| format!("no result of {previous} for {full_task:?}"))?;
+        let before = before.ratio.map_or_else(|| figure(before.figure), ratio_text);
+        writeln!(text, "| {task} | {baseline} | {} | {theirs} | {ratio} | {before} |", figure(row.ours.median))?;
     }
     Ok(text)
 }

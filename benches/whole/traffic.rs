@@ -16,7 +16,7 @@ use socket2::SockRef;
 use crate::Extent;
 use crate::contest::{Contest, Turn};
 use crate::places::Places;
-use crate::process::{self, PLAYDEAD, words};
+use crate::process::{self, playdead, words};
 use crate::report::Row;
 
 /// Round trips in a turn.
@@ -92,7 +92,7 @@ impl Pair {
     fn cut(&self, count: u32) -> Result<()> {
         let mut apply = words("dead-host --name bench");
         apply.extend(others(count));
-        self.places.open(0)?.run(|| process::run(PLAYDEAD, &apply))?.map(drop)
+        self.places.open(0)?.run(|| process::run(playdead(), &apply))?.map(drop)
     }
 
     /// The same with two rules a peer, which every packet passes.

@@ -287,9 +287,12 @@ impl FaultRequest {
 
     /// Rejects a peer address for whose family the resolved `with` has no address.
     pub(crate) fn check_families(&self, with: &[IpNet]) -> Result<(), String> {
+        if with.is_empty() {
+            return Ok(());
+        }
         for peer in self.peers.iter() {
             let Some(net) = peer.net() else { continue };
-            if !with.is_empty() && !with.iter().any(|with| same_family(net, *with)) {
+            if !with.iter().any(|with| same_family(net, *with)) {
                 let text = &peer.text;
                 let family = if matches!(net, IpNet::V4(_)) { "IPv4" } else { "IPv6" };
                 return Err(format!("peer {text} is {family}, but --with has no {family} address; add one"));

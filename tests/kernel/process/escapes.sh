@@ -175,3 +175,19 @@ test_a_start_script_belongs_to_its_process_but_a_parent_that_does_more_than_wait
   ends 0 playdead dead-process 127.0.0.1:8002 --dry-run
   says "$unit/playdead-scope-pid-"
 }
+
+# A new child cgroup changes the time of its parent's directory.
+test_a_refused_fault_moves_no_process() {
+  as=in_unit listen 127.0.0.1 8001
+  as=in_unit listen 127.0.0.1 8000
+  printf 'nodes.n%s = { netns = "/proc/self/ns/net", address = "127.0.0.1", client-port = %s }\n' \
+    0 8000 1 8001 >nodes.toml
+  for fault in 'hung-process 127.0.0.1:8000' "dead-host 127.0.0.1:8001 --scope pid:$server" \
+    'partition n0 n1 --nodes nodes.toml'; do
+    touch -d @1 "$cgroup"
+    ends 2 playdead $fault --name a.new-12345678
+    [ "$(stat -c %Y "$cgroup")" = 1 ]
+    ends 0 playdead $fault --privileged -- true
+    [ "$(stat -c %Y "$cgroup")" != 1 ]
+  done
+}

@@ -175,25 +175,36 @@ impl Case {
         self.with(|case| case.recording.neighbour_requests.extend([ip(sender)]))
     }
 
-    /// Lists the witnesses: a program, a host, or `local` for an unknown program in the target. A program that counts
-    /// only once it notices a close has a question mark.
-    pub(super) fn judge(self) -> String {
-        let Self { fault, mut start, recording, groups, before, after, mut still_held, listeners } = self;
-        start.sockets = SocketTable::of(&before);
-        start.clients = start.sockets.clients(&fault);
-        start.listeners.add(&fault, &listeners, &Vec::from_iter(start.addresses.clone()));
+    /// Completes the start as the search for witnesses does, and returns the end without its processes.
+    fn read(&mut self) -> End {
+        let Self { fault, start, before, listeners, .. } = self;
+        start.sockets = SocketTable::of(before);
+        start.clients = start.sockets.clients(fault);
+        start.listeners.add(fault, listeners, &Vec::from_iter(start.addresses.clone()));
         start.processes = find_processes(start.listeners.inodes());
         start.listeners.keep_visible(&start.processes);
         if fault.hit_check == HitCheck::Required {
             start.processes.extend(find_processes(start.clients.values().copied()));
         }
+        End { sockets: SocketTable::of(&self.after), groups: self.groups.clone(), ..End::default() }
+    }
 
-        still_held.extend(after.iter().map(|socket| socket.inode));
-        let mut end = End { sockets: SocketTable::of(&after), groups, ..End::default() };
-        let relevant =
-            Observations { fault: &fault, start: &start, recording: &recording, end: &end }.relevant_inodes();
-        end.processes = find_processes(&relevant & &still_held);
-        let judgement = Observations { fault: &fault, start: &start, recording: &recording, end: &end }.judge();
+    fn observations<'a>(&'a self, end: &'a End) -> Observations<'a> {
+        Observations { fault: &self.fault, start: &self.start, recording: &self.recording, end }
+    }
+
+    pub(super) fn searched_sockets(mut self) -> usize {
+        let end = self.read();
+        self.observations(&end).relevant_inodes().len()
+    }
+
+    /// Lists the witnesses: a program, a host, or `local` for an unknown program in the target. A program that counts
+    /// only once it notices a close has a question mark.
+    pub(super) fn judge(mut self) -> String {
+        let mut end = self.read();
+        self.still_held.extend(self.after.iter().map(|socket| socket.inode));
+        end.processes = find_processes(&self.observations(&end).relevant_inodes() & &self.still_held);
+        let judgement = self.observations(&end).judge();
 
         let mut names = Vec::new();
         for witness in judgement.witnesses {

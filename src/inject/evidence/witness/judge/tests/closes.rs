@@ -6,7 +6,7 @@ use super::case::{Holder, client, in_state, orphan, process_of, server, socket};
 use crate::inject::evidence::witness::judge::{Reader, has_read_eof};
 use crate::linux::net::ended_socket::EndedSocket;
 use crate::linux::netlink::sockets::Socket;
-use crate::linux::netlink::sockets::TcpState::{CloseWait, Closed};
+use crate::linux::netlink::sockets::TcpState::{CloseWait, Closed, Established};
 
 fn reader() -> Reader {
     let at_start = Socket { written: 5, received: 5, ..client() };
@@ -17,6 +17,11 @@ fn reader() -> Reader {
 fn a_close_shows_in_the_descriptors() {
     assert!(!reader().has_closed_any(&[client().inode].into()));
     assert!(reader().has_closed_any(&[server().inode].into()));
+
+    let mut with_pool = reader();
+    let second = socket(Holder::Client, "10.0.0.1:40001>10.0.0.2:80");
+    with_pool.connections.insert(second.inode, second);
+    assert!(with_pool.has_closed_any(&[client().inode].into()));
 }
 
 #[test]
@@ -55,6 +60,8 @@ fn a_reconnect_is_a_socket_that_is_newer_than_the_heal() {
         ("a connection with the old addresses", vec![Socket { cookie: 2, ..old }], true),
         ("only the server's end is left", vec![orphan(Closed, accepted)], true),
         ("another program's connection", vec![of_other_program, accepted], false),
+        ("another program's connection to another host", vec![of_other_program], false),
+        ("the same, before the server accepts it", vec![of_other_program, orphan(Established, accepted)], false),
         ("a health check", vec![orphan(Closed, health_check)], false),
         ("a connection to another server", vec![to_other_server], false),
     ] {

@@ -298,6 +298,7 @@ fn a_server_that_connects_to_itself_is_no_witness() {
         ("two processes of the server", with_server_sockets(&[client(), server()]), NONE),
         ("another program", with_server_sockets(&[server()]), "client"),
         ("the server as the client of another program", with_server_sockets(&[client()]), "client"),
+        ("two programs that cannot be inspected", between(Holder::Hidden, Holder::Hidden), "local"),
         ("a test with its own server", between(Holder::Test, Holder::Test), "test"),
         (
             "the program of a scope",
@@ -317,6 +318,11 @@ fn an_arp_request_is_a_hit_only_if_nothing_else_can_have_caused_it() {
         ("the first connect of another machine", on_server(Kind::DeadHost).arp("10.0.0.1"), "10.0.0.1"),
         ("beside an idle connection", asks().throughout(client()), "local"),
         ("a connect that began just after the commit", asks().throughout(connecting), "local"),
+        (
+            "beside an idle connection that is visible",
+            on_both(Kind::DeadHost).arp("10.0.0.1").throughout(client()).throughout(server()),
+            "local",
+        ),
         ("a probe for a duplicate address", dead_host().arp("0.0.0.0"), NONE),
         ("for a closing connection", asks().before(orphan(FinWait1, client())), NONE),
         ("for traffic that is no hit", asks().throughout(client()).bare_ack(TO_SERVER), NONE),
@@ -329,6 +335,14 @@ fn an_arp_request_is_a_hit_only_if_nothing_else_can_have_caused_it() {
             NONE,
         ),
     ]);
+}
+
+/// The search for a process reads the descriptors of all others.
+#[test]
+fn no_process_is_searched_for_in_vain() {
+    assert_eq!(dead_host().throughout(client()).data(TO_SERVER).searched_sockets(), 1);
+    assert_eq!(dead_host().throughout(in_state(CloseWait, client())).data(TO_SERVER).searched_sockets(), 0);
+    assert_eq!(on_client(Kind::Hush).running(Holder::Server, "10.0.0.2:80").searched_sockets(), 0);
 }
 
 #[test]

@@ -180,14 +180,18 @@ test_a_start_script_belongs_to_its_process_but_a_parent_that_does_more_than_wait
 test_a_refused_fault_moves_no_process() {
   as=in_unit listen 127.0.0.1 8001
   as=in_unit listen 127.0.0.1 8000
-  printf 'nodes.n%s = { netns = "/proc/self/ns/net", address = "127.0.0.1", client-port = %s }\n' \
+  printf 'nodes.n%s = { netns = "/proc/self/ns/net", addresses = ["127.0.0.1"], client-port = %s }\n' \
     0 8000 1 8001 >nodes.toml
-  for fault in 'hung-process 127.0.0.1:8000' "dead-host 127.0.0.1:8001 --scope pid:$server" \
+  exec 3<>/dev/tcp/127.0.0.1/8000
+  eventually sh -c "ss -Htnp sport = :8000 | grep -q pid=$server,"
+  login="127.0.0.1 $(ss -Htn dport = :8000 | awk '{ sub(/.*:/, "", $4); print $4 }') 127.0.0.1 8000"
+  for fault in 'hung-process 127.0.0.1:8000' "dead-host 127.0.0.1 --scope pid:$server" \
     'partition n0 n1 --nodes nodes.toml'; do
     touch -d @1 "$cgroup"
-    ends 2 playdead $fault --name a.new-12345678
+    SSH_CONNECTION=$login ends 2 playdead $fault --privileged -- true
+    says 'would cut off the SSH connection'
     [ "$(stat -c %Y "$cgroup")" = 1 ]
-    ends 0 playdead $fault --privileged -- true
+    SSH_CONNECTION=$login ends 0 playdead $fault --allow-lockout --privileged -- true
     [ "$(stat -c %Y "$cgroup")" != 1 ]
   done
 }

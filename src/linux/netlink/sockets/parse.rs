@@ -156,7 +156,7 @@ fn unscaled(window: u32, shift: u8) -> u16 {
 /// Adds the send queue to the acknowledged bytes of a `struct tcp_info`. Its count of sent bytes is no substitute, because
 /// that grows again with each attempt that this host drops, as a full qdisc does.
 pub(in crate::linux) fn bytes_written(info: &[u8], send_queue: u32) -> Option<u64> {
-    Some(bytes_acknowledged(info)? + u64::from(send_queue))
+    bytes_acknowledged(info)?.checked_add(send_queue.into())
 }
 
 /// The kernel counts the SYN of a connection that this end has opened. For an accepted one, the result is one too low.

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::input::SocketProcess;
+use super::process::SocketProcess;
 use super::sockets::Flow;
 use crate::fault::HEALTH_CHECK_PORTS;
 use crate::id::Inode;

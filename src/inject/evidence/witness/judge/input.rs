@@ -1,15 +1,13 @@
 //! What the judge knows about a fault in one namespace.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
-
-use serde::{Deserialize, Serialize};
 
 use super::finished::BeforeHeal;
 use super::listeners::Listeners;
+use super::process::SocketProcesses;
 use super::sockets::{Flow, SocketTable};
-use crate::id::{Inode, ProcessId};
-use crate::inject::evidence::witness::name::Witness;
+use crate::id::Inode;
 
 /// Whether a fault is active for the whole time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -82,20 +80,3 @@ pub(crate) struct End {
     /// The processes of the [relevant sockets](super::Observations::relevant_inodes).
     pub(crate) processes: SocketProcesses,
 }
-
-/// A process that holds a socket.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SocketProcess {
-    pub(crate) pid: ProcessId,
-    pub(crate) name: String,
-    /// Whether it is this process or has started it.
-    pub(crate) is_caller: bool,
-}
-
-impl SocketProcess {
-    pub(crate) fn witness(&self) -> Witness {
-        Witness::process(self.pid, &self.name)
-    }
-}
-
-pub(crate) type SocketProcesses = HashMap<Inode, SocketProcess>;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use super::input::SocketProcesses;
+use super::process::SocketProcesses;
 use crate::fault::{Fault, ResolvedPeer, is_single};
 use crate::id::{Inode, NetnsId};
 use crate::linux::netlink::sockets::Served;

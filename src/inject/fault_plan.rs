@@ -97,7 +97,9 @@ impl FaultPlan {
 
     /// Call this after a change of the fault or the facts.
     pub(super) fn recompile(&mut self) {
-        self.rules = compile(&self.fault, &self.facts);
+        if self.has_rules() {
+            self.rules = compile(&self.fault, &self.facts);
+        }
     }
 
     /// See [`preload_open_sockets`]. Does nothing without a scope.

@@ -88,7 +88,7 @@ pub(crate) struct Part {
     /// Always set. Release 0.3.0 counts health checks as hits without it, and other releases ignore it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ignores_health_checks: bool,
-    /// See [`ResolvedRequest::machines`](crate::fault::ResolvedRequest::machines). An older host ignores this, and blocks only the nodes' addresses.
+    /// See `ResolvedRequest::machines`. An older host ignores this, and blocks only the nodes' addresses.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) machines: BTreeSet<String>,
     /// The MAC addresses of a share. An older host ignores this, and blocks only the addresses that the nodes have now.

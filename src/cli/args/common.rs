@@ -60,13 +60,13 @@ pub(crate) struct PlaceArgs {
     ///
     /// Can be repeated, or take a comma-separated list.
     #[arg(long, value_name = "PID", value_delimiter = ',', hide_short_help = true)]
-    pub(crate) pid: Vec<ProcessId>,
+    pub(crate) pid: Vec<u32>,
 }
 
 impl PlaceArgs {
     pub(crate) fn selectors(&self) -> Vec<TargetSelector> {
         let mut selectors: Vec<_> = self.netns.iter().cloned().map(NetnsSelector::NetNs).collect();
-        selectors.extend(self.pid.iter().copied().map(NetnsSelector::Pid));
+        selectors.extend(self.pid.iter().copied().map(ProcessId).map(NetnsSelector::Pid));
         selectors.extend(self.container.iter().cloned().map(NetnsSelector::Container));
         selectors.extend(self.pod.iter().cloned().map(NetnsSelector::Pod));
         selectors

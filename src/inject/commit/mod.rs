@@ -67,7 +67,7 @@ pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) 
         let obsolete = BTreeSet::new();
         let committer = Committer::immediate(&planned, replace, &obsolete);
         let error = match retry_on_race(RACE_TIMEOUT, || committer.commit(committer.prepare()?)) {
-            Ok(transactions) => return complete(planned, before_commit, transactions, &takeover),
+            Ok(transactions) => return into_committed_rules(planned, before_commit, transactions, &takeover),
             Err(error) => error,
         };
 
@@ -146,7 +146,7 @@ pub(crate) fn commit_when(
             return Err(takeover.explain(error));
         }
     };
-    complete(planned, before_commit, transactions, &takeover)?.take_effect()
+    into_committed_rules(planned, before_commit, transactions, &takeover)?.take_effect()
 }
 
 /// Builds and validates the transactions of a scheduled commit. Returns `None` if that needs a takeover, because the
@@ -194,7 +194,7 @@ fn dry_run(planned: &FaultPlans, replace: bool) -> Result<()> {
 }
 
 /// Builds the fault from the plans whose transactions were committed, and completes its rules.
-fn complete(
+fn into_committed_rules(
     plans: FaultPlans,
     readings: Vec<BeforeCommit>,
     transactions: Vec<Option<NetnsTransaction>>,

@@ -151,9 +151,7 @@ fn add_companion(plan: &mut FaultPlan, snapshot: &Snapshot, devices: &[u32], ups
     } else if is_needed {
         draft = plan_companion(draft.fault, &at_upstream, Nftables(Some(&upstream.nft)))?;
         plan.facts.has_companion = true;
-        if plan.has_rules() {
-            plan.recompile();
-        }
+        plan.recompile();
         plan.notes.push(Note::tip(format!("the fault also has rules {place}, where some of this traffic is NATed")));
     }
     plan.companions.push((FaultPlan::new(upstream.target.try_clone()?, draft), Arc::clone(&upstream.nft)));

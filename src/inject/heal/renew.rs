@@ -30,11 +30,8 @@ pub(crate) fn renew(found: &[Surveyed], name: &Name, lease: Duration) -> Result<
         let until = if fault.owner.is_some() { "until the process holding it exits" } else { "until it is healed" };
         bail!("{name} {} has no lease to extend; it lasts {until}", in_place(&surveyed.place.label));
     }
-    if let Some((surveyed, _)) = selected().find(|(_, fault)| fault.has_expired())
-        // A fault that was removed while being read also appears expired.
-        && outline(&surveyed.nft)?.iter().any(|current| current.name == *name)
-    {
-        bail!("{name} {} has expired; inject it again", in_place(&surveyed.place.label));
+    if let Some((surveyed, fault)) = selected().find(|(_, fault)| fault.has_expired()) {
+        require_removed(surveyed, fault)?;
     }
     let companions = companion::find(found, |fault| fault.name == *name).check()?;
     for (surveyed, fault) in faults_of(&companions) {
@@ -77,10 +74,18 @@ fn renewal(fault: &ActiveFault, lease: Duration) -> Finalized {
     batch.finalize()
 }
 
-/// Returns false if the fault has just been healed, or if one of its tables has lost its lease.
+/// Returns false if the fault was healed concurrently.
 fn reset_lease(surveyed: &Surveyed, fault: &ActiveFault, lease: Duration) -> Result<bool> {
     match surveyed.nft.commit(&renewal(fault, lease)) {
-        Err(error) if is_race(&error) => Ok(false),
+        Err(error) if is_race(&error) => require_removed(surveyed, fault).map(|()| false),
         other => other.map(|()| true).with_context(|| in_place(&surveyed.place.label)),
     }
+}
+
+/// A fault that has just been removed also appears to have lost its lease.
+fn require_removed(surveyed: &Surveyed, fault: &ActiveFault) -> Result<()> {
+    if outline(&surveyed.nft)?.iter().any(|current| current.name == fault.name) {
+        bail!("{} {} has expired; inject it again", fault.name, in_place(&surveyed.place.label));
+    }
+    Ok(())
 }

@@ -40,7 +40,6 @@ pub(crate) enum Listener {
 pub(crate) struct Processes {
     pub(crate) listener: Listener,
     pub(crate) pids: Vec<ProcessId>,
-    /// The inodes of their sockets.
     pub(crate) sockets: HashSet<Inode>,
     /// Every address and port on which they listen.
     pub(crate) serve: Vec<ResolvedPeer>,
@@ -99,15 +98,20 @@ pub(crate) fn find(snapshot: &Snapshot, peers: &[ResolvedPeer], here: &[IpNet]) 
     }
 
     let Identity { pids, own_cgroup, users, shared_service } = snapshot.identify(&pids)?;
+    let group = own_cgroup.and_then(|group| in_rules(snapshot, group));
+    Ok(Processes { group, users, service: shared_service, ..with_sockets(snapshot, pids)? })
+}
+
+/// Reads the sockets of processes that are already known.
+pub(in crate::inject) fn with_sockets(snapshot: &Snapshot, pids: Vec<ProcessId>) -> Result<Processes> {
     let sockets = snapshot.processes().sockets_of(&pids);
     let serve = served_peers(snapshot, |inode| sockets.contains(&inode), IMPLIED)?;
     let listeners = snapshot.listeners(Protocol::Tcp)?.iter().filter(|listener| sockets.contains(&listener.inode));
     let wildcards = listeners.map(|listener| listener.at).filter(|at| at.ip().is_unspecified()).collect();
-    let group = own_cgroup.and_then(|group| in_rules(snapshot, group));
-    Ok(Processes { listener: Listener::Found, pids, sockets, serve, wildcards, group, users, service: shared_service })
+    Ok(Processes { listener: Listener::Found, pids, sockets, serve, wildcards, ..Processes::default() })
 }
 
-/// The inodes of the sockets that the peers' processes have now. The `known` processes are searched for again only if
+/// The sockets that the peers' processes have now. The `known` processes are searched for again only if
 /// they have lost the peers' ports, because that reads the descriptors of all processes.
 pub(in crate::inject) fn current_sockets(
     snapshot: &Snapshot,
@@ -124,7 +128,7 @@ pub(in crate::inject) fn current_sockets(
     Ok(find(snapshot, peers, here)?.sockets)
 }
 
-/// The inodes of the sockets that listen on the peers' ports.
+/// The sockets that listen on the peers' ports.
 pub(in crate::inject) fn listeners_of(snapshot: &Snapshot, peers: &[&ResolvedPeer]) -> Result<HashSet<Inode>> {
     let mut inodes = HashSet::new();
     for protocol in Protocol::ALL {

@@ -22,7 +22,8 @@ pub(super) fn read_facts(snapshot: &Snapshot, fault: &Fault, facts: &mut NetnsFa
     Ok(())
 }
 
-/// Returns what each target leaves to the others, or `None` if the traffic is not divided. `peers` has the peers as each target has resolved them.
+/// Returns what each target leaves to the others, or `None` if the traffic is not divided.
+/// `peers` has the peers as each target has resolved them.
 pub(in crate::inject) fn divide(
     request: &FaultRequest,
     targets: Vec<Snapshot>,

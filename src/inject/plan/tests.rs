@@ -44,7 +44,7 @@ fn check(case: &str, host: &Description, kind: Kind, peers: &str, expected: &Exp
         None => String::new(),
         Some(SocketOwner::Cgroup(cgroup)) => cgroup.path,
         Some(SocketOwner::Users(_)) => "user".into(),
-        Some(SocketOwner::Moved { program, .. }) => format!("moved to {}", program.cgroups[0].path),
+        Some(SocketOwner::Moved { .. }) => "moved".into(),
         Some(SocketOwner::SharedUsers(_, endpoints)) => format!("user to {}", short_list(endpoints)),
     };
     assert_eq!(without_labels(&fault.peers), expected.peers, "{case}: peers");
@@ -238,4 +238,25 @@ fn the_default_name_depends_on_the_request_but_not_on_implied_peers() {
     assert_eq!(default_name(&request, fault.digest()), name);
     fault.with.push("10.0.0.1/32".parse().unwrap());
     assert_ne!(default_name(&request, fault.digest()), name);
+}
+
+#[test]
+fn a_moved_server_gets_the_sockets_that_it_has_opened_since_the_plan() {
+    let planned = Description::host("10.0.0.1/24")
+        .listener(SERVER, "10.0.0.1:2379")
+        .connection(SERVER, "10.0.0.1:40000>10.0.0.2:2380");
+    let (request, fault) = requested(Kind::HungProcess(None), "10.0.0.1:2379");
+    let namespace = Namespace { label: "n1", snapshot: &planned.snapshot(), nftables: Nftables(None) };
+    let resolved = Resolved { peers: fault.peers, may_move_servers: true, ..Resolved::default() };
+    let Draft { mut fault, facts, .. } = plan(&request, resolved, fault.since, namespace).unwrap();
+    assert!(matches!(facts.processes, Some(SocketOwner::Moved { .. })));
+
+    let moved = planned.clone().listener(SERVER, "0.0.0.0:2380").connection(SERVER, "10.0.0.1:40001>10.0.0.3:2380");
+    let snapshot = moved.snapshot();
+    let found = crate::inject::netns::processes::with_sockets(&snapshot, vec![SERVER]).unwrap();
+    let owner = process::include_moved(&snapshot, &found, crate::fault::ProgramSockets::default(), &mut fault).unwrap();
+
+    let at_address = fault.peers.iter().filter(|peer| !peer.net.addr().is_loopback());
+    assert_eq!(short_list(at_address.filter_map(|peer| peer.ports)), "2379,40000,2380,40001");
+    assert!(matches!(owner, SocketOwner::Moved { connects_out: true, wildcards, .. } if wildcards.len() == 1));
 }

@@ -30,6 +30,7 @@ const DNS_PORT: u16 = 53;
 const REQUIRE_TARGET: &str = "PLAYDEAD_REQUIRE_TARGET";
 
 /// Plans that passed the safety checks. Only [`preflight`] creates this type, and a commit accepts no other.
+/// `prepare` then adds what exists only after a change: cgroups, tags, the newest sockets and the delay line.
 pub(crate) struct Approved {
     plans: FaultPlans,
     replace: bool,

@@ -3,10 +3,9 @@
 //! Nothing changes until the plans have passed the safety checks. Only then do processes get their own cgroups and a slow
 //! fault its device, and the rules are compiled again with their IDs. Dropping the plans undoes that.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use super::{forwarded, itself, published};
 use crate::error::Usage;
@@ -15,11 +14,11 @@ use crate::fault::{
 };
 use crate::inject::companion::Companions;
 use crate::inject::fault_plan::{FaultPlan, FaultPlans, Naming, now};
-use crate::inject::netns::kernel;
 use crate::inject::netns::localhost::missing_localhost;
 use crate::inject::netns::sockets::Sockets;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
-use crate::inject::plan::process::include_open_connections;
+use crate::inject::netns::{kernel, processes};
+use crate::inject::plan::process::include_moved;
 use crate::inject::plan::{self, Namespace, Resolved, bad_link};
 use crate::inject::preflight::{Approved, preflight};
 use crate::inject::read::nftables::Nftables;
@@ -39,7 +38,7 @@ pub(crate) struct PlanOptions {
     pub(crate) hit_check: HitCheck,
 }
 
-/// Validates the request, plans it for each namespace and runs the safety checks.
+/// Validates the request, plans it for each namespace and runs the safety checks. Then prepares its processes and devices.
 pub(crate) fn plan_fault(
     targets: &[NetnsTarget],
     resolved: &ResolvedRequest,
@@ -50,40 +49,58 @@ pub(crate) fn plan_fault(
     let request = &resolved.request;
     request.check().map_err(Usage)?;
     let program = request.scope.as_ref().map(Program::find).transpose()?.map(Arc::new);
+    if let Some(program) = &program
+        && !options.dry_run
+    {
+        program.check_movable()?;
+    }
 
     // Only an attempt shows that a server cannot be moved. Its target then needs a plan that guesses its connections.
-    let mut unmovable = BTreeSet::new();
-    let mut approved = loop {
+    let mut may_move = vec![true; targets.len()];
+    loop {
         let mut parts = Vec::new();
-        for (index, target) in targets.iter().enumerate() {
+        for (target, may_move) in targets.iter().zip(&may_move) {
             let mut part = Part::resolve(target, resolved, sockets, resolve_peer)?;
-            part.resolved.may_move_servers = !unmovable.contains(&index);
+            part.resolved.may_move_servers = *may_move;
             parts.push(part);
         }
         divide_traffic(request, &mut parts)?;
         let plans = plan_parts(request, parts, program.as_ref(), options, sockets)?;
         let mut approved = preflight(plans, request.overrides())?;
 
-        if let Some(scope) = &request.scope {
-            let program = Arc::new(if options.dry_run { Program::find(scope)? } else { Program::prepare(scope)? });
-            approved.plans_mut().for_each(|plan| plan.limit_to(&program));
+        let unmovable = act(&mut approved, program.as_ref(), options.dry_run)?;
+        if unmovable.is_empty() {
+            return Ok(approved);
         }
-        let unmovable_before = unmovable.len();
-        for (index, plan) in approved.plans_mut().enumerate() {
-            if let Err(error) = move_servers(plan, options.dry_run) {
+        unmovable.into_iter().for_each(|index| may_move[index] = false);
+    }
+}
+
+/// Makes the changes that the rules depend on. Returns the indices of the plans whose servers cannot be moved.
+fn act(approved: &mut Approved, scope: Option<&Arc<Program>>, dry_run: bool) -> Result<Vec<usize>> {
+    if let Some(found) = scope {
+        let program = if dry_run { Arc::clone(found) } else { Arc::new(Program::prepare(&found.scope.program)?) };
+        ensure!(program.scope == found.scope, "{} has restarted; try again", found.scope.program.subject());
+        approved.plans_mut().for_each(|plan| plan.limit_to(&program));
+    }
+
+    let mut unmovable = Vec::new();
+    for (index, plan) in approved.plans_mut().enumerate() {
+        if !dry_run {
+            plan.start_line()?;
+        }
+        if !matches!(plan.facts.processes, Some(SocketOwner::Moved { .. })) {
+            continue;
+        }
+        match move_servers(plan, dry_run) {
+            Ok(moved) => match_moved_servers(plan, moved)?,
+            Err(error) => {
                 log::debug!("{error:#}");
-                unmovable.insert(index);
+                unmovable.push(index);
             }
         }
-        if unmovable.len() == unmovable_before {
-            break approved;
-        }
-    };
-
-    if !options.dry_run {
-        approved.plans_mut().try_for_each(FaultPlan::start_line)?;
     }
-    Ok(approved)
+    Ok(unmovable)
 }
 
 /// A packet between two targets must be delayed or lost only once.
@@ -123,28 +140,27 @@ fn plan_parts(
     Ok(plans)
 }
 
-/// Gives the peers' local processes their own cgroups, if the plan relies on that.
-fn move_servers(plan: &mut FaultPlan, dry_run: bool) -> Result<()> {
-    let Some(SocketOwner::Moved { program, .. }) = &mut plan.facts.processes else { return Ok(()) };
-    let snapshot = Snapshot::of(&plan.place.ns);
-    if !kernel::offers(&snapshot, Feature::Cgroup) {
+fn move_servers(plan: &FaultPlan, dry_run: bool) -> Result<MovedServers> {
+    if !kernel::offers(&Snapshot::of(&plan.place.ns), Feature::Cgroup) {
         bail!("cannot match the peer's process by a cgroup: that needs {}", Feature::Cgroup.requirement());
     }
-
     let mut moved = MovedServers::move_to_own_cgroups(&plan.peer_pids, dry_run)
         .context("cannot give the peer's process its own cgroup")?;
     if !dry_run {
         moved.tag_sockets();
     }
-    *program = moved.sockets_in_rules();
+    Ok(moved)
+}
 
-    // The processes may have forked and connected since the plan. Every later socket is in the new cgroups.
-    let forked: Vec<_> = moved.processes().filter(|pid| !plan.peer_pids.contains(pid)).collect();
-    plan.peer_pids.extend(forked);
-    plan.peer_sockets = snapshot.processes().sockets_of(&plan.peer_pids);
-    include_open_connections(&snapshot, &plan.peer_sockets, &mut plan.fault)?;
+/// The servers may have forked and opened sockets since they were found.
+fn match_moved_servers(plan: &mut FaultPlan, moved: MovedServers) -> Result<()> {
+    let snapshot = Snapshot::of(&plan.place.ns);
+    let found = processes::with_sockets(&snapshot, moved.with_forked(&plan.peer_pids))?;
+    plan.facts.processes = Some(include_moved(&snapshot, &found, moved.sockets_in_rules(), &mut plan.fault)?);
     drop(snapshot);
 
+    plan.peer_pids = found.pids;
+    plan.peer_sockets = found.sockets;
     plan.notes.extend(moved.notes());
     plan.moved_servers = Some(Arc::new(moved));
     plan.recompile();

@@ -59,6 +59,7 @@ pub(super) fn separate(plan: &mut FaultPlan, dry_run: bool) -> Result<()> {
             refusal(&member.name, &format!("{reason}; use sudo, or start it with `systemd-run --scope`"))
         })?;
         member.cgroups = moved.sockets_in_rules().cgroups;
+        member.pids = moved.with_forked(&member.pids);
         all_moved.extend(moved);
     }
     plan.notes.extend(all_moved.notes());
@@ -66,9 +67,7 @@ pub(super) fn separate(plan: &mut FaultPlan, dry_run: bool) -> Result<()> {
 
     // Every socket that this listing lacks is newer than the cgroups.
     add_older_sockets(&Snapshot::of(&plan.place.ns), &mut plan.fault.members)?;
-    if plan.has_rules() {
-        plan.recompile();
-    }
+    plan.recompile();
     Ok(())
 }
 

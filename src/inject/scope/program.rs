@@ -58,14 +58,20 @@ impl Program {
         Ok(Self { scope, cgroups, tags: BTreeSet::new(), notes: Vec::new() })
     }
 
+    pub(in crate::inject) fn check_movable(&self) -> Result<()> {
+        let (ProgramScope::Command(pid) | ProgramScope::Pid(pid)) = self.scope.program else { return Ok(()) };
+        check_may_change(pid)?;
+        if pid == ProcessId::INIT && Stat::of(pid).is_some_and(|stat| stat.name == "systemd") {
+            bail!(Usage("--scope pid:1 is the whole host; omit --scope".into()));
+        }
+        Ok(())
+    }
+
     /// Finds the program and gives it its own cgroups. A unit already has one, and that of a command starts empty.
     pub(crate) fn prepare(scope: &ProgramScope) -> Result<Self> {
         let mut program = Self::find(scope)?;
+        program.check_movable()?;
         if let &ProgramScope::Command(pid) | &ProgramScope::Pid(pid) = scope {
-            check_may_change(pid)?;
-            if pid == ProcessId::INIT && Stat::of(pid).is_some_and(|stat| stat.name == "systemd") {
-                bail!(Usage("--scope pid:1 is the whole host; omit --scope".into()));
-            }
             program.notes.extend(limits_note(pid));
             program.cgroups.create()?;
         }
@@ -159,7 +165,7 @@ impl Program {
         pids
     }
 
-    /// The inodes of the sockets that it has right now.
+    /// The sockets that it has right now.
     pub(in crate::inject) fn socket_inodes(&self) -> HashSet<Inode> {
         self.cgroups.processes().flat_map(process::sockets).collect()
     }

@@ -60,9 +60,10 @@ impl MovedServers {
         all
     }
 
-    /// Their processes right now.
-    pub(in crate::inject) fn processes(&self) -> impl Iterator<Item = ProcessId> {
-        self.programs.iter().flat_map(Program::processes)
+    /// The processes that were moved, followed by those that they have started since.
+    pub(in crate::inject) fn with_forked(&self, moved: &[ProcessId]) -> Vec<ProcessId> {
+        let forked = self.programs.iter().flat_map(Program::processes).filter(|pid| !moved.contains(pid));
+        moved.iter().copied().chain(forked).collect()
     }
 
     pub(in crate::inject) fn notes(&self) -> Vec<Note> {

@@ -69,6 +69,7 @@ test_a_renewal_does_not_hide_that_one_table_has_lost_its_lease() {
   ask '{"do":"inject","kind":"dead-host","peers":"10.0.0.9","name":"db","key":"emptied","for":"1h"}' .name
   nft flush set netdev playdead-db gate
   ends 1 playdead renew db --for 1h
+  says 'has expired'
   echo '{"do":"renew","name":"db","for":"1h"}' >&"${COPROC[1]}"
   read -r -t "$DEADLINE" reply <&"${COPROC[0]}"
   jq -e '.error' <<<"$reply"

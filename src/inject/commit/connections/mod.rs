@@ -162,10 +162,13 @@ impl Closer<'_> {
             return Ok(planned.clone());
         }
         match &self.plan.moved_servers {
-            Some(moved) => {
-                let known: Vec<_> = self.plan.peer_pids.iter().copied().chain(moved.processes()).collect();
-                processes::current_sockets(snapshot, &fault.peers, &facts.here, &known)
-            }
+            // Their cgroups have all their descendants.
+            Some(moved) => processes::current_sockets(
+                snapshot,
+                &fault.peers,
+                &facts.here,
+                &moved.with_forked(&self.plan.peer_pids),
+            ),
             None => Ok(processes::find(snapshot, &fault.peers, &facts.here)?.sockets),
         }
     }

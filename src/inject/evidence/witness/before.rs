@@ -13,7 +13,7 @@ use crate::inject::fault_plan::{FaultPlan, FaultPlans};
 
 /// The sockets of one namespace before its rules are committed.
 pub(in crate::inject) struct BeforeCommit {
-    /// See [`Start::live_senders`](super::judge::Start::live_senders).
+    /// See [`AtStart::live_senders`](super::judge::AtStart::live_senders).
     pub(super) live_senders: HashSet<Flow>,
 }
 

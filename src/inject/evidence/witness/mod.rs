@@ -11,11 +11,11 @@
 //! | at any later time | [`WitnessSearch::judge`] | [`Witnesses`] |
 
 mod before;
+mod ended_clients;
 mod judge;
 mod name;
 mod processes;
 mod read;
-mod readers;
 mod recording;
 
 use std::collections::BTreeSet;
@@ -24,10 +24,10 @@ use std::sync::Mutex;
 use anyhow::Result;
 
 pub(in crate::inject) use self::before::BeforeCommit;
+pub(crate) use self::ended_clients::UnreadCloses;
 pub(in crate::inject) use self::judge::{Activity, Recording};
-use self::judge::{Observations, Start};
+use self::judge::{AtStart, Observations};
 pub(crate) use self::name::Witness;
-pub(crate) use self::readers::UnreadCloses;
 use crate::fault::Kind;
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
@@ -47,7 +47,7 @@ pub(in crate::inject) struct Witnesses {
 #[derive(Default)]
 pub(in crate::inject) struct WitnessSearch {
     /// `None` if the fault gets no verdict.
-    start: Option<Result<Start, String>>,
+    start: Option<Result<AtStart, String>>,
     /// The witnesses that earlier readings have found. Their processes may have exited since.
     found: Mutex<BTreeSet<Witness>>,
 }
@@ -117,7 +117,7 @@ impl WitnessSearch {
     }
 }
 
-fn judge_with_sockets(plan: &FaultPlan, start: &Start, recording: &Recording) -> Result<Witnesses> {
+fn judge_with_sockets(plan: &FaultPlan, start: &AtStart, recording: &Recording) -> Result<Witnesses> {
     if recording.is_empty() && start.clients.is_empty() {
         return Ok(Witnesses::default());
     }
@@ -125,7 +125,7 @@ fn judge_with_sockets(plan: &FaultPlan, start: &Start, recording: &Recording) ->
     let judgement = Observations { fault: &plan.fault, start, recording, end: &end }.judge();
 
     let mut hit_by = judgement.witnesses;
-    let unread_closes = UnreadCloses::examine(judgement.readers, &mut hit_by);
+    let unread_closes = UnreadCloses::examine(judgement.ended_clients, &mut hit_by);
     Ok(Witnesses { hit_by, unread_closes, gap: None })
 }
 

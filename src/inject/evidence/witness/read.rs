@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use anyhow::Result;
 
-use super::judge::{Activity, BeforeHeal, End, Flow, Listeners, Observations, Recording, SocketTable, Start};
+use super::judge::{Activity, AtEnd, AtStart, BeforeHeal, Flow, Listeners, Observations, Recording, SocketTable};
 use super::processes::find_processes;
 use crate::fault::{Fault, HitCheck, Kind, is_single};
 use crate::inject::evidence::surroundings::Surroundings;
@@ -47,18 +47,18 @@ pub(super) fn start(
     surroundings: &Surroundings,
     activity: Activity,
     live_senders: HashSet<Flow>,
-) -> Result<Start> {
+) -> Result<AtStart> {
     let fault = &plan.fault;
     let target = &surroundings.target;
     let sockets = sockets_with_clients(fault, surroundings)?;
-    let mut start = Start {
+    let mut start = AtStart {
         activity,
         is_behind_nat: plan.facts.translates,
         live_senders,
         clients: sockets.clients(fault),
         sockets,
         addresses: target.ips()?.into_iter().collect(),
-        ..Start::default()
+        ..AtStart::default()
     };
     for peer in surroundings.linked_peers()? {
         start.linked_addresses.extend(peer.ips().unwrap_or_default());
@@ -87,7 +87,7 @@ pub(super) fn start(
 }
 
 /// The clients' connections identify the namespaces of the peers.
-fn listeners(fault: &Fault, target: &Snapshot, start: &Start) -> Result<Listeners> {
+fn listeners(fault: &Fault, target: &Snapshot, start: &AtStart) -> Result<Listeners> {
     let mut wanted = Vec::new();
     for peer in fault.peers.iter().filter(|peer| peer.is_named() && is_single(&peer.net)) {
         let address = peer.net.addr();
@@ -125,15 +125,13 @@ pub(super) fn before_heal(plan: &FaultPlan, listeners: &Listeners) -> Result<Bef
     Ok(BeforeHeal::new(&servers, sockets_with_clients(&plan.fault, &surroundings)?))
 }
 
-pub(super) fn end(plan: &FaultPlan, start: &Start, recording: &Recording) -> Result<End> {
+pub(super) fn end(plan: &FaultPlan, start: &AtStart, recording: &Recording) -> Result<AtEnd> {
     let surroundings = Surroundings::of(plan);
-    let mut groups = BTreeSet::new();
     let sockets = sockets_with_clients(&plan.fault, &surroundings)?;
-    if recording.new_flows.iter().any(|flow| flow.destination.ip().is_multicast()) {
-        groups = surroundings.target.multicast_groups()?;
-    }
+    let has_multicast = recording.new_flows.iter().any(|flow| flow.destination.ip().is_multicast());
+    let groups = if has_multicast { surroundings.target.multicast_groups()? } else { BTreeSet::new() };
 
-    let mut end = End { sockets, groups, ..End::default() };
+    let mut end = AtEnd { sockets, groups, ..AtEnd::default() };
     let inodes = Observations { fault: &plan.fault, start, recording, end: &end }.relevant_inodes();
     end.processes = find_processes(surroundings.target.processes(), inodes, &plan.peer_pids);
     Ok(end)

@@ -16,7 +16,7 @@ mod nearby;
 mod remote;
 mod traffic;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 
 use anyhow::Result;
@@ -28,7 +28,6 @@ use crate::fault::{
     Fault, FaultRequest, Kind, NetnsFacts, Note, Ports, ProgramSockets, Proto, ResolvedPeer, SocketOwner,
     list_peer_names, named, short_list,
 };
-use crate::id::Inode;
 use crate::inject::netns::processes::{self, Listener, Processes, implied};
 use crate::inject::read::nftables::Nftables;
 use crate::linux::netlink::sockets::{Protocol, Socket, TcpState};
@@ -60,12 +59,30 @@ pub(super) fn include(
     let Namespace { snapshot, nftables, .. } = namespace;
     let processes = processes::find(snapshot, &fault.peers, &facts.here)?;
 
+    include_listening_ports(&processes, fault);
+    if processes.listener == Listener::Missing && fault.kind != Kind::Hush && !facts.translates {
+        notes.push(Note::advice(NO_LISTENER));
+    }
+
     let mut step = Step { snapshot, nftables, explicit: request.connects_to.as_deref(), fault, facts, notes };
-    step.include_listening_ports(&processes);
     step.include_local(&processes, may_move)?;
     step.include_remote()?;
     step.include_hang()?;
     Ok(processes)
+}
+
+/// Completes the fault once its processes have their own cgroups, and returns how the rules recognize their sockets.
+/// `snapshot` and `processes` must be newer than the move, so that they have every socket that is older.
+pub(in crate::inject) fn include_moved(
+    snapshot: &Snapshot,
+    processes: &Processes,
+    program: ProgramSockets,
+    fault: &mut Fault,
+) -> Result<SocketOwner> {
+    include_listening_ports(processes, fault);
+    include_open_connections(snapshot, processes, fault)?;
+    let connects_out = connects_out(snapshot, processes, fault)?;
+    Ok(SocketOwner::Moved { program, connects_out, wildcards: processes.wildcards.clone() })
 }
 
 /// The inputs and results of this step for a process fault.
@@ -80,26 +97,14 @@ struct Step<'a> {
 }
 
 impl Step<'_> {
-    fn include_listening_ports(&mut self, processes: &Processes) {
-        let is_new = |port: &&ResolvedPeer| !self.fault.peers.iter().any(|peer| peer.covers(port));
-        let other_ports: Vec<_> = processes.serve.iter().filter(is_new).cloned().collect();
-        self.fault.peers.extend(other_ports);
-
-        if processes.listener == Listener::Missing && self.fault.kind != Kind::Hush && !self.facts.translates {
-            self.notes.push(Note::advice(NO_LISTENER));
-        }
-    }
-
     /// Covers the outgoing connections of the processes in this namespace.
     fn include_local(&mut self, processes: &Processes, may_move: bool) -> Result<()> {
         if matches!(self.fault.kind, Kind::Slow(_)) {
             self.notes.push(Note::gap(NOT_SLOWED));
         } else if may_move && processes.lack_own_cgroup() {
-            // The cgroups and tags are known only after the move.
+            // `include_moved` fills this in.
             let program = ProgramSockets::default();
-            let connects_out = self.connects_out(processes)?;
-            let wildcards = processes.wildcards.clone();
-            self.facts.processes = Some(SocketOwner::Moved { program, connects_out, wildcards });
+            self.facts.processes = Some(SocketOwner::Moved { program, connects_out: false, wildcards: Vec::new() });
         } else {
             self.include_unmoved(processes)?;
         }
@@ -110,15 +115,7 @@ impl Step<'_> {
                 "other processes of {service} are not affected; use the peer {peer} to include them"
             )));
         }
-        include_open_connections(self.snapshot, &processes.sockets, self.fault)
-    }
-
-    /// Whether the processes have a connection that they have opened, or a UDP socket.
-    fn connects_out(&self, processes: &Processes) -> Result<bool> {
-        let traffic = Traffic::classify(self.snapshot.writable_tcp()?, processes, self.fault);
-        let unconnected = self.snapshot.listeners(Protocol::Udp)?.iter().map(|socket| socket.inode);
-        let mut udp = self.snapshot.connected_udp()?.iter().map(|socket| socket.inode).chain(unconnected);
-        Ok(!traffic.opened.is_empty() || udp.any(|inode| processes.sockets.contains(&inode)))
+        include_open_connections(self.snapshot, processes, self.fault)
     }
 
     fn include_unmoved(&mut self, processes: &Processes) -> Result<()> {
@@ -287,23 +284,35 @@ impl Step<'_> {
     }
 }
 
-/// Names the local ends of the outgoing connections among these `sockets` of the peers' processes, because a socket keeps
-/// the cgroup and the user that it was opened with.
-pub(in crate::inject) fn include_open_connections(
-    snapshot: &Snapshot,
-    sockets: &HashSet<Inode>,
-    fault: &mut Fault,
-) -> Result<()> {
+fn include_listening_ports(processes: &Processes, fault: &mut Fault) {
+    let is_new = |port: &&ResolvedPeer| !fault.peers.iter().any(|peer| peer.covers(port));
+    let other_ports: Vec<_> = processes.serve.iter().filter(is_new).cloned().collect();
+    fault.peers.extend(other_ports);
+}
+
+/// Names the local ends of the processes' outgoing connections, because a socket keeps the cgroup and the user that it
+/// was opened with.
+fn include_open_connections(snapshot: &Snapshot, processes: &Processes, fault: &mut Fault) -> Result<()> {
     let closes_them = matches!(fault.kind, Kind::DeadProcess(_) | Kind::Rebooted);
-    if closes_them || fault.proto == Proto::Udp || sockets.is_empty() {
+    if closes_them || fault.proto == Proto::Udp || processes.sockets.is_empty() {
         return Ok(());
     }
+    let known: BTreeSet<_> = fault.peers.iter().filter(|peer| !peer.is_named()).cloned().collect();
     for Socket { local, inode, .. } in snapshot.connections()? {
-        if sockets.contains(inode) && !fault.peers.iter().any(|peer| peer.names(local.ip(), local.port())) {
+        let is_served = || processes.serve.iter().any(|served| served.names(local.ip(), local.port()));
+        if processes.sockets.contains(inode) && !is_served() && !known.contains(&implied(*local)) {
             fault.peers.push(implied(*local));
         }
     }
     Ok(())
+}
+
+/// Whether the processes have a connection that they have opened, or a UDP socket.
+fn connects_out(snapshot: &Snapshot, processes: &Processes, fault: &Fault) -> Result<bool> {
+    let traffic = Traffic::classify(snapshot.writable_tcp()?, processes, fault);
+    let unconnected = snapshot.listeners(Protocol::Udp)?.iter().map(|socket| socket.inode);
+    let mut udp = snapshot.connected_udp()?.iter().map(|socket| socket.inode).chain(unconnected);
+    Ok(!traffic.opened.is_empty() || udp.any(|inode| processes.sockets.contains(&inode)))
 }
 
 /// Removes the entries of these peers' hosts from `connects_to`, and returns their ports.

@@ -27,7 +27,7 @@ impl Host {
         if !matches!(processes.listener, Listener::Found | Listener::Exempt) {
             return None;
         }
-        Some(Self { peers, processes, sockets: located.snapshot.writable_tcp().ok()?.copied().collect::<Vec<_>>() })
+        Some(Self { peers, processes, sockets: located.snapshot.writable_tcp().ok()?.copied().collect() })
     }
 
     fn is_named(&self, port: u16) -> bool {

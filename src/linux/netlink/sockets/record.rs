@@ -20,7 +20,7 @@ pub struct Socket {
     pub remote: SocketAddr,
     /// A connected UDP socket counts as established.
     pub state: TcpState,
-    /// [`Inode::NONE`] unless a process [holds](Self::is_held) the socket.
+    /// [`Inode::NONE`] before `accept` and after `close`.
     pub inode: Inode,
     /// The user who owns the socket.
     pub uid: u32,
@@ -71,7 +71,7 @@ impl Socket {
         (self.local, self.remote)
     }
 
-    /// Whether a process has the socket. None does before `accept`, or after `close`.
+    /// Whether a process has the socket.
     pub fn is_held(&self) -> bool {
         self.inode != Inode::NONE
     }

@@ -17,7 +17,7 @@ use crate::linux::netlink::sockets::{Socket, TcpState};
 
 /// A process whose connections the fault has ended.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Reader {
+pub(crate) struct EndedClient {
     pub(crate) process: SocketProcess,
     /// Their sockets at the start of the fault.
     pub(crate) connections: BTreeMap<Inode, Socket>,
@@ -28,7 +28,7 @@ pub(crate) fn has_read_eof(socket: &Socket) -> bool {
     socket.state == TcpState::CloseWait && !socket.has_unread_fin
 }
 
-impl Reader {
+impl EndedClient {
     /// `held` are the sockets that the process has now.
     pub(crate) fn has_closed_any(&self, held: &HashSet<Inode>) -> bool {
         self.connections.keys().any(|inode| !held.contains(inode))

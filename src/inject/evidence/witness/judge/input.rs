@@ -19,7 +19,7 @@ pub(crate) enum Activity {
 
 /// The state right after the commit, by which the judge recognizes leftovers from before the fault.
 #[derive(Debug, Default)]
-pub(crate) struct Start {
+pub(crate) struct AtStart {
     pub(crate) activity: Activity,
     /// Whether the rules may see other addresses than the sockets have.
     pub(crate) is_behind_nat: bool,
@@ -42,7 +42,7 @@ pub(crate) struct Start {
     pub(crate) processes: SocketProcesses,
 }
 
-impl Start {
+impl AtStart {
     pub(crate) fn is_local(&self, host: IpAddr) -> bool {
         host.is_loopback() || self.addresses.contains(&host)
     }
@@ -73,7 +73,7 @@ impl Recording {
 
 /// The state when the fault is judged.
 #[derive(Debug, Default)]
-pub(crate) struct End {
+pub(crate) struct AtEnd {
     pub(crate) sockets: SocketTable,
     /// The multicast groups that programs in the target have joined.
     pub(crate) groups: BTreeSet<IpAddr>,

@@ -14,10 +14,10 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
 
-pub(super) use self::closes::{Reader, has_read_eof};
+pub(super) use self::closes::{EndedClient, has_read_eof};
 pub(super) use self::finished::BeforeHeal;
 pub(in crate::inject) use self::input::{Activity, Recording};
-pub(super) use self::input::{End, Start};
+pub(super) use self::input::{AtEnd, AtStart};
 pub(super) use self::listeners::Listeners;
 use self::listeners::ServerState;
 pub(super) use self::process::{SocketProcess, SocketProcesses};
@@ -30,15 +30,15 @@ use crate::id::Inode;
 /// All that is known about a fault's traffic in one namespace.
 pub(super) struct Observations<'a> {
     pub(super) fault: &'a Fault,
-    pub(super) start: &'a Start,
+    pub(super) start: &'a AtStart,
     pub(super) recording: &'a Recording,
-    pub(super) end: &'a End,
+    pub(super) end: &'a AtEnd,
 }
 
 pub(super) struct Judgement {
     pub(super) witnesses: BTreeSet<Witness>,
     /// The programs that are witnesses only if they have noticed the end of a connection.
-    pub(super) readers: Vec<Reader>,
+    pub(super) ended_clients: Vec<EndedClient>,
 }
 
 impl Observations<'_> {
@@ -64,16 +64,16 @@ impl Observations<'_> {
         }
         witnesses.extend(self.first_contacts().into_iter().map(|host| self.unnamed(host)));
 
-        let mut readers = BTreeMap::new();
+        let mut ended_clients = BTreeMap::new();
         for flow in self.ended_clients().into_iter().filter(|flow| self.can_be_hit(*flow)) {
             if let Some((process, socket)) = self.process(flow).zip(self.start.sockets.get(flow)) {
-                let new_reader = || Reader { process: process.clone(), connections: BTreeMap::new() };
-                readers.entry(process.pid).or_insert_with(new_reader).connections.insert(socket.inode, *socket);
+                let new_client = || EndedClient { process: process.clone(), connections: BTreeMap::new() };
+                ended_clients.entry(process.pid).or_insert_with(new_client).connections.insert(socket.inode, *socket);
             } else if self.end.sockets.get(flow).is_some_and(|socket| !socket.has_unread_fin) {
                 witnesses.insert(self.witness(flow));
             }
         }
-        Judgement { witnesses, readers: readers.into_values().collect() }
+        Judgement { witnesses, ended_clients: ended_clients.into_values().collect() }
     }
 
     /// The flows on which a program has connected, sent, been sent data or closed.

@@ -7,7 +7,7 @@ use crate::fault::{Direction, Fault, HitCheck, Kind, Lifetime, ResolvedPeer, par
 use crate::id::{Inode, ProcessId};
 use crate::inject::block_inbound;
 use crate::inject::evidence::witness::judge::{
-    BeforeHeal, End, Flow, Observations, Recording, SocketProcess, SocketProcesses, SocketTable, Start,
+    AtEnd, AtStart, BeforeHeal, Flow, Observations, Recording, SocketProcess, SocketProcesses, SocketTable,
 };
 use crate::linux::netlink::sockets::{Protocol, Served, Socket, TcpState};
 use crate::linux::snapshot::description::ends;
@@ -76,7 +76,7 @@ pub(super) fn fault(kind: Kind, peers: &str) -> Fault {
 
 pub(super) struct Case {
     pub(super) fault: Fault,
-    pub(super) start: Start,
+    pub(super) start: AtStart,
     pub(super) recording: Recording,
     pub(super) groups: BTreeSet<IpAddr>,
     before: Vec<Socket>,
@@ -91,7 +91,7 @@ impl Case {
     pub(super) fn new(addresses: &str, kind: Kind, peers: &str) -> Self {
         Self {
             fault: fault(kind, peers),
-            start: Start { addresses: addresses.split(' ').map(ip).collect(), ..Start::default() },
+            start: AtStart { addresses: addresses.split(' ').map(ip).collect(), ..AtStart::default() },
             recording: Recording::default(),
             groups: BTreeSet::new(),
             before: Vec::new(),
@@ -176,7 +176,7 @@ impl Case {
     }
 
     /// Completes the start as the search for witnesses does, and returns the end without its processes.
-    fn read(&mut self) -> End {
+    fn read(&mut self) -> AtEnd {
         let Self { fault, start, before, listeners, .. } = self;
         start.sockets = SocketTable::of(before);
         start.clients = start.sockets.clients(fault);
@@ -186,10 +186,10 @@ impl Case {
         if fault.hit_check == HitCheck::Required {
             start.processes.extend(find_processes(start.clients.values().copied()));
         }
-        End { sockets: SocketTable::of(&self.after), groups: self.groups.clone(), ..End::default() }
+        AtEnd { sockets: SocketTable::of(&self.after), groups: self.groups.clone(), ..AtEnd::default() }
     }
 
-    fn observations<'a>(&'a self, end: &'a End) -> Observations<'a> {
+    fn observations<'a>(&'a self, end: &'a AtEnd) -> Observations<'a> {
         Observations { fault: &self.fault, start: &self.start, recording: &self.recording, end }
     }
 
@@ -211,7 +211,7 @@ impl Case {
             let name = witness.name().unwrap_or("local".into());
             names.push(name.trim_start_matches("a program at ").split(' ').next().unwrap().to_owned());
         }
-        names.extend(judgement.readers.iter().map(|reader| format!("{}?", reader.process.name)));
+        names.extend(judgement.ended_clients.iter().map(|client| format!("{}?", client.process.name)));
         names.join(" ")
     }
 }

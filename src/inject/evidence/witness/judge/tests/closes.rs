@@ -3,22 +3,22 @@
 use std::collections::HashSet;
 
 use super::case::{Holder, client, in_state, orphan, process_of, server, socket};
-use crate::inject::evidence::witness::judge::{Reader, has_read_eof};
+use crate::inject::evidence::witness::judge::{EndedClient, has_read_eof};
 use crate::linux::net::ended_socket::EndedSocket;
 use crate::linux::netlink::sockets::Socket;
 use crate::linux::netlink::sockets::TcpState::{CloseWait, Closed, Established};
 
-fn reader() -> Reader {
+fn ended() -> EndedClient {
     let at_start = Socket { written: 5, received: 5, ..client() };
-    Reader { process: process_of(at_start.inode).unwrap(), connections: [(at_start.inode, at_start)].into() }
+    EndedClient { process: process_of(at_start.inode).unwrap(), connections: [(at_start.inode, at_start)].into() }
 }
 
 #[test]
 fn a_close_shows_in_the_descriptors() {
-    assert!(!reader().has_closed_any(&[client().inode].into()));
-    assert!(reader().has_closed_any(&[server().inode].into()));
+    assert!(!ended().has_closed_any(&[client().inode].into()));
+    assert!(ended().has_closed_any(&[server().inode].into()));
 
-    let mut with_pool = reader();
+    let mut with_pool = ended();
     let second = socket(Holder::Client, "10.0.0.1:40001>10.0.0.2:80");
     with_pool.connections.insert(second.inode, second);
     assert!(with_pool.has_closed_any(&[client().inode].into()));
@@ -41,7 +41,7 @@ fn a_reset_is_noticed_by_a_read_or_a_write() {
         ("a write has caused the reset", EndedSocket { written: 6, ..untouched }, true),
         ("nothing is read", untouched, false),
     ] {
-        assert_eq!(reader().has_used(client().inode, &now), expected, "{name}");
+        assert_eq!(ended().has_used(client().inode, &now), expected, "{name}");
     }
 }
 
@@ -66,7 +66,7 @@ fn a_reconnect_is_a_socket_that_is_newer_than_the_heal() {
         ("a connection to another server", vec![to_other_server], false),
     ] {
         let held = HashSet::from([new.inode]);
-        let at_heal = reader().cookies(&[old]);
-        assert_eq!(reader().may_have_new_connection(&recent, &held, &at_heal), expected, "{name}");
+        let at_heal = ended().cookies(&[old]);
+        assert_eq!(ended().may_have_new_connection(&recent, &held, &at_heal), expected, "{name}");
     }
 }

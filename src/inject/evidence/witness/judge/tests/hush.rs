@@ -25,6 +25,14 @@ fn a_refusal_or_reset_is_a_hit_unless_the_server_is_running() {
         ),
         ("another kind of fault", on_client(Kind::DeadHost).running(Holder::Server, AT).new_flow(FROM_SERVER), "local"),
         // Documented limits.
+        (
+            "a refusal at ::1 before the server is stopped",
+            Case::new("127.0.0.1 ::1", Kind::Hush, "127.0.0.1:80,[::1]:80")
+                .by_name()
+                .stopped(Holder::Server, "127.0.0.1:80")
+                .new_flow("[::1]:80>[::1]:40000"),
+            "local",
+        ),
         ("a server that is not visible", hush().new_flow(FROM_SERVER), "local"),
         ("another process keeps the listening socket", hush().running(Holder::Test, AT).new_flow(FROM_SERVER), NONE),
     ]);
@@ -82,6 +90,11 @@ fn a_fin_is_a_hit_if_a_client_has_waited_for_it() {
         ("the client has only shut down its sending side", stopped().before_heal(&half_closed), "local"),
         ("the client has closed its own connection", hush().stopped(Holder::Server, AT).before(client()), NONE),
         // Documented limits.
+        (
+            "the client has shut down its sending side, waited and closed",
+            stopped().before_heal(&[orphan(LastAck, server()), orphan(FinWait2, client())]),
+            NONE,
+        ),
         ("the socket that shows a completed request is gone", stopped(), "local"),
         ("the server is not visible, and the client waits", hush().throughout(client()).close(FROM_SERVER), "client"),
         ("the server is not visible, and the client has closed", hush().before(client()).close(FROM_SERVER), NONE),

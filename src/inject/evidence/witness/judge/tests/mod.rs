@@ -62,6 +62,16 @@ fn a_connect_or_a_datagram_is_a_hit() {
             dead_host().after(in_state(SynSent, client())).new_flow(TO_SERVER),
             "client",
         ),
+        (
+            "a client that uses another address",
+            dead_host().after(socket(Holder::Client, "10.0.0.1:40000>10.0.0.3:80")),
+            NONE,
+        ),
+        (
+            "the program of a `command` health check",
+            dead_host().after(socket(Holder::Test, TO_SERVER)).new_flow(TO_SERVER),
+            "test",
+        ),
         ("a client that has given up", dead_host().new_flow(TO_SERVER), "local"),
         (
             "a client on loopback",

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::judge::{Reader, has_read_eof};
+use super::judge::{EndedClient, has_read_eof};
 use super::name::Witness;
 use crate::id::{Inode, NetnsId, ProcessId};
 use crate::linux::net::ended_socket::EndedSocket;
@@ -16,31 +16,31 @@ use crate::linux::{namespaces, process};
 
 /// Ended connections that their programs have not noticed yet.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct UnreadCloses(BTreeMap<ProcessId, Unaware>);
+pub(crate) struct UnreadCloses(BTreeMap<ProcessId, UnnoticedClose>);
 
 /// A program that had not noticed the end of its connections at the heal.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Unaware {
-    reader: Reader,
+struct UnnoticedClose {
+    client: EndedClient,
     namespace: NetnsId,
-    /// See [`Reader::cookies`].
+    /// See [`EndedClient::cookies`].
     cookies_at_heal: BTreeSet<u64>,
 }
 
 impl UnreadCloses {
     /// Adds the programs that have noticed an ended connection by the heal to `witnesses`, and returns the others.
-    pub(super) fn examine(readers: Vec<Reader>, witnesses: &mut BTreeSet<Witness>) -> Self {
+    pub(super) fn examine(ended_clients: Vec<EndedClient>, witnesses: &mut BTreeSet<Witness>) -> Self {
         let mut unread = Self::default();
-        for reader in readers {
-            let pid = reader.process.pid;
+        for client in ended_clients {
+            let pid = client.process.pid;
             let namespace = NetNs::id_at(&NetNs::path_of_pid(pid));
-            if reader.has_closed_any(&held_sockets(pid)) || has_used_any(&reader) {
-                witnesses.insert(reader.process.witness());
+            if client.has_closed_any(&held_sockets(pid)) || has_used_any(&client) {
+                witnesses.insert(client.process.witness());
             } else if let Ok(namespace) = namespace
                 // Without the sockets at the heal, no connection could be recognized as new.
                 && let Ok(recent) = recent_sockets(pid, namespace)
             {
-                unread.0.insert(pid, Unaware { cookies_at_heal: reader.cookies(&recent), reader, namespace });
+                unread.0.insert(pid, UnnoticedClose { cookies_at_heal: client.cookies(&recent), client, namespace });
             }
         }
         unread
@@ -52,44 +52,44 @@ impl UnreadCloses {
 
     /// Keeps its own entry for a process that both have, because earlier readings are added to the last one.
     pub(in crate::inject::evidence) fn extend(&mut self, more: Self) {
-        for (pid, unaware) in more.0 {
-            self.0.entry(pid).or_insert(unaware);
+        for (pid, unnoticed) in more.0 {
+            self.0.entry(pid).or_insert(unnoticed);
         }
     }
 
     /// Removes and returns playdead's callers, whether they have noticed or not.
     pub(in crate::inject::evidence) fn take_callers(&mut self) -> Vec<Witness> {
-        self.take(|unaware| unaware.reader.process.is_caller)
+        self.take(|unnoticed| unnoticed.client.process.is_caller)
     }
 
     /// Removes and returns the programs that have noticed since the heal.
     pub(in crate::inject::evidence) fn take_noticed(&mut self) -> Vec<Witness> {
-        self.take(|unaware| has_used_any(&unaware.reader) || unaware.has_reconnected())
+        self.take(|unnoticed| has_used_any(&unnoticed.client) || unnoticed.has_reconnected())
     }
 
-    fn take(&mut self, is_selected: impl Fn(&Unaware) -> bool) -> Vec<Witness> {
+    fn take(&mut self, is_selected: impl Fn(&UnnoticedClose) -> bool) -> Vec<Witness> {
         let mut witnesses = Vec::new();
-        for (pid, unaware) in std::mem::take(&mut self.0) {
-            if is_selected(&unaware) {
-                witnesses.push(unaware.reader.process.witness());
+        for (pid, unnoticed) in std::mem::take(&mut self.0) {
+            if is_selected(&unnoticed) {
+                witnesses.push(unnoticed.client.process.witness());
             } else {
-                self.0.insert(pid, unaware);
+                self.0.insert(pid, unnoticed);
             }
         }
         witnesses
     }
 }
 
-impl Unaware {
+impl UnnoticedClose {
     /// A new connection that is already closed has no owner, so the process must have given up an old one too.
     fn has_reconnected(&self) -> bool {
-        let pid = self.reader.process.pid;
+        let pid = self.client.process.pid;
         let held = held_sockets(pid);
-        if !self.reader.has_closed_any(&held) {
+        if !self.client.has_closed_any(&held) {
             return false;
         }
         let recent = recent_sockets(pid, self.namespace).unwrap_or_default();
-        self.reader.may_have_new_connection(&recent, &held, &self.cookies_at_heal)
+        self.client.may_have_new_connection(&recent, &held, &self.cookies_at_heal)
     }
 }
 
@@ -98,11 +98,11 @@ fn held_sockets(pid: ProcessId) -> HashSet<Inode> {
 }
 
 /// Whether the program has read from or written to an ended connection whose socket it still holds.
-fn has_used_any(reader: &Reader) -> bool {
-    let pid = reader.process.pid;
+fn has_used_any(client: &EndedClient) -> bool {
+    let pid = client.process.pid;
     let Ok(ns) = NetNs::of_pid(pid) else { return false };
-    let ends: Vec<_> = reader.connections.values().map(Socket::ends).collect();
-    let mut unlisted: BTreeSet<_> = reader.connections.keys().copied().collect();
+    let ends: Vec<_> = client.connections.values().map(Socket::ends).collect();
+    let mut unlisted: BTreeSet<_> = client.connections.keys().copied().collect();
     for socket in Snapshot::of(&ns).look_up(&ends).unwrap_or_default() {
         if unlisted.remove(&socket.inode) && has_read_eof(&socket) {
             return true;
@@ -111,7 +111,7 @@ fn has_used_any(reader: &Reader) -> bool {
 
     // The kernel does not list a connection that was reset or has timed out.
     for (inode, copy) in process::copies_from(vec![pid], &unlisted) {
-        if EndedSocket::examine(&copy).is_some_and(|now| reader.has_used(inode, &now)) {
+        if EndedSocket::examine(&copy).is_some_and(|now| client.has_used(inode, &now)) {
             return true;
         }
     }

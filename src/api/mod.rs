@@ -251,7 +251,7 @@ impl Fault {
     /// the port that the process listens on.
     #[must_use]
     pub fn connects_to(mut self, port: u16) -> Self {
-        self.request.connects_to.get_or_insert_default().push(Ports { first: port, last: port });
+        self.request.connects_to.get_or_insert_default().push(Ports::single(port));
         self
     }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,7 @@ use crate::cluster::{KubePod, Via};
 use crate::id::ProcessId;
 use crate::linux::container::Control;
 use crate::linux::process::privilege::in_own_session;
+use crate::linux::thread::lock;
 
 /// The environment variable that only step commands get. Its value is unique to the run.
 pub(crate) const MARKER: &str = "PLAYDEAD_RUN";
@@ -136,10 +137,6 @@ impl Guard {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Helper> {
-        self.helper.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Call this before doing what the action undoes, so that a crash in between leaves nothing behind.
     pub(crate) fn add(&self, action: CleanupAction) -> Result<()> {
         self.send(Message::Add(action))
@@ -150,15 +147,15 @@ impl Guard {
     }
 
     pub(crate) fn is_pending(&self, action: &CleanupAction) -> bool {
-        self.lock().pending.iter().any(|other| other.is_same(action))
+        lock(&self.helper).pending.iter().any(|other| other.is_same(action))
     }
 
     pub(crate) fn pending(&self) -> Vec<CleanupAction> {
-        self.lock().pending.clone()
+        lock(&self.helper).pending.clone()
     }
 
     fn send(&self, message: Message) -> Result<()> {
-        let mut helper = self.lock();
+        let mut helper = lock(&self.helper);
         let line = serde_json::to_string(&message)? + "\n";
         message.apply(&mut helper.pending);
         let pipe = helper.pipe.as_mut().context("the cleanup process has exited")?;

@@ -49,12 +49,10 @@ impl Command {
             return Ok(None);
         };
         check_program(&args.command)?;
-        let program = program.clone();
-        let arguments = arguments.to_vec();
         let privilege = privilege(args.user.as_deref(), args.privileged)?;
         // On a shared terminal, an unprivileged command could inject input into the calling root shell.
         let own_session = args.user.is_some() || (privilege.user().is_some() && is_on_terminal_of_root());
-        Ok(Some(Self { program, arguments, privilege, own_session, inside: None }))
+        Ok(Some(Self { program: program.clone(), arguments: arguments.to_vec(), privilege, own_session, inside: None }))
     }
 
     /// Makes the command run in the namespace of `place`. Fails now if that would need sudo, and sudo refuses.

@@ -10,6 +10,7 @@ use super::health::{Observer, Snapshot, check_health, poll_health};
 use super::node::Node;
 use super::resolve::{Cluster, OtherNames};
 use super::source::lab_nodes;
+use crate::fault::joined;
 use crate::lab::{self, Made};
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,7 +38,7 @@ pub(crate) fn wait_for_lab(lab: &str, made: &Made, cancelled: &AtomicBool) -> Re
         return Ok(made.start.elapsed());
     }
     let unhealthy = snapshot.views.iter().filter_map(|view| Some(format!("{}: {}", view.node, view.reason()?)));
-    let unhealthy = unhealthy.collect::<Vec<_>>().join(", ");
+    let unhealthy = joined(unhealthy, ", ");
     let logs = lab::log_directory(lab);
     bail!(
         "{}: timed out after {} s: {unhealthy}; see the logs in {}",

@@ -10,6 +10,7 @@ use super::check::{Access, Check, Question, TlsFiles};
 use super::kube::KubePod;
 use super::server::{Server, SystemPorts};
 use super::via::Via;
+use crate::fault::joined;
 use crate::fault::partition::shares::NodeFacts;
 use crate::inject::{NetnsSelector, NetnsTarget};
 use crate::lab;
@@ -325,8 +326,8 @@ impl Node {
 
 pub(crate) fn by_name<'a>(nodes: &'a [Node], name: &str) -> Result<&'a Node, String> {
     nodes.iter().find(|node| node.name == name).ok_or_else(|| {
-        let names: Vec<_> = nodes.iter().map(|node| node.name.as_str()).collect();
-        format!("unknown node {name:?}; nodes: {}", names.join(", "))
+        let names = joined(nodes.iter().map(|node| &node.name), ", ");
+        format!("unknown node {name:?}; nodes: {names}")
     })
 }
 

@@ -9,6 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use super::check::Check;
 use super::node::{Node, NodeLocation, PortEvidence, PortOrigin};
 use super::server::{Server, Settings, SystemPorts};
+use crate::fault::joined;
 use crate::id::{Inode, ProcessId};
 use crate::inject::{NetnsSelector, is_host_network};
 use crate::linux::container::DOCKER_DNS;
@@ -166,8 +167,8 @@ impl PortFinder {
                 let reason = if namespace.open.contains(&port) && !namespace.serves(port) && has_owner {
                     format!("port {port} belongs to a process outside the node")
                 } else if is_guess(origins.client, self.seen.client) && !candidates.is_empty() {
-                    let ports: Vec<_> = candidates.iter().map(ToString::to_string).collect();
-                    format!("the client port is unknown: the node listens on {}, not on {port}", ports.join(", "))
+                    let ports = joined(&candidates, ", ");
+                    format!("the client port is unknown: the node listens on {ports}, not on {port}")
                 } else {
                     return None;
                 };

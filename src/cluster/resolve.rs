@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail};
@@ -18,7 +18,7 @@ use crate::fault::{Host, PeerSpec};
 use crate::inject::{NetnsSelector, NetnsTarget, everywhere, node_facts};
 use crate::lab;
 use crate::linux::is_out_of_resources;
-use crate::linux::thread::at_most;
+use crate::linux::thread::{at_most, lock};
 use crate::session::REPLY_TIMEOUT;
 use crate::session::protocol::{Hello, Request};
 
@@ -317,7 +317,7 @@ impl Cluster {
 
     fn cache(&self, name: &str) -> Result<MutexGuard<'_, Cache>> {
         let index = *self.positions.get(name).with_context(|| format!("unknown node {name:?}"))?;
-        Ok(self.caches[index].lock().unwrap_or_else(PoisonError::into_inner))
+        Ok(lock(&self.caches[index]))
     }
 
     fn open(&self, node: &Node, location: &NodeLocation) -> Result<NetnsTarget> {

@@ -59,7 +59,7 @@ struct RoundEnd {
 pub(crate) fn run(setup: &Setup, record: &Record, cancel: &CancelToken) -> Result<Ended> {
     let guard = &begin(record, header(&setup.drill), &setup.work, &setup.privilege)?;
     for text in setup.drill.notes() {
-        record.add(Event::Note { text });
+        record.note(text);
     }
     record.zero();
 

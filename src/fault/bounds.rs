@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use super::peer::{Ports, ResolvedPeer, meet};
 use super::request::same_family;
+use crate::fault::text::list::joined;
 
 const ALL_PORTS: Ports = Ports { first: 0, last: u16::MAX };
 
@@ -45,7 +46,7 @@ impl fmt::Display for Bounds {
             let Ports { first, last } = bound.ports.unwrap_or(ALL_PORTS);
             format!("{},{first},{last}", bound.net)
         };
-        f.write_str(&self.0.iter().map(word).collect::<Vec<_>>().join(" "))
+        f.write_str(&joined(self.0.iter().map(word), " "))
     }
 }
 

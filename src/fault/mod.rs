@@ -39,10 +39,10 @@ pub use peer::{
     Host, IMPLIED, Members, PeerSpec, Ports, ResolvedPeer, checked, is_single, list_peer_names, list_peers, meet,
     named, parse_peers,
 };
-pub(crate) use peer::{deserialize_peers, has_host, parse_endpoint};
+pub(crate) use peer::{deserialize_peers, has_endpoint, has_host, parse_endpoint};
 pub(crate) use request::ResolvedRequest;
 pub use request::{FaultRequest, Overrides, PartitionRequest, Sides, parse_hosts, parse_names_or_peers, same_family};
 pub use scope::{Contact, ProgramScope, ResolvedScope};
 pub use spec::{Fault, HEALTH_CHECK_PORTS, HitCheck, Lifetime, Member, Name, PartitionExtent};
-pub(crate) use text::list::{EMPTY_ENTRY, deserialize_list, parse_list, short_list};
+pub(crate) use text::list::{EMPTY_ENTRY, deserialize_list, joined, list_at_most, parse_list, short_list};
 pub use text::place::in_place;

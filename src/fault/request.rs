@@ -336,9 +336,15 @@ pub struct PartitionRequest {
 impl PartitionRequest {
     /// A two-way partition into these groups that lasts as long as this process.
     pub(crate) fn of_groups(groups: Vec<Vec<String>>) -> Self {
-        let sides = Sides::Groups(groups);
-        let overrides = Overrides::default();
-        Self { sides, seed: 0, one_way: false, name: None, lifetime: Lifetime::Held, overrides, separate: false }
+        Self {
+            sides: Sides::Groups(groups),
+            seed: 0,
+            one_way: false,
+            name: None,
+            lifetime: Lifetime::Held,
+            overrides: Overrides::default(),
+            separate: false,
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::kind::{Connections, Direction, Kind, Loss, LossScope, Proto};
 use super::macs::MacAddresses;
 use super::netns::socket_owner::ControlGroup;
-use super::peer::{ResolvedPeer, named, named_iter};
+use super::peer::{ResolvedPeer, has_endpoint, named, named_iter};
 use super::scope::ResolvedScope;
 use super::time;
 use crate::id::ProcessId;
@@ -295,7 +295,7 @@ impl Fault {
     /// Whether the fault affects traffic between `peer`, as the failing end, and `other`.
     pub fn is_between(&self, peer: SocketAddr, other: SocketAddr) -> bool {
         let dialed = if self.is_share() { peer.port() } else { other.port() };
-        let is_peer = self.peers.iter().any(|target| target.names(peer.ip(), peer.port()))
+        let is_peer = has_endpoint(&self.peers, peer)
             // If both ends have the same address, the rules cannot tell which one opened the connection.
             || (peer.ip() != other.ip() && self.connects_to.iter().any(|target| target.names(peer.ip(), dialed)));
         is_peer && !self.excepts(peer) && self.includes(other)
@@ -308,7 +308,7 @@ impl Fault {
 
     /// Whether `--except` spares all traffic that has this address and port at one end.
     pub fn excepts(&self, end: SocketAddr) -> bool {
-        self.except.iter().any(|exception| exception.names(end.ip(), end.port()))
+        has_endpoint(&self.except, end)
     }
 
     /// Whether the fault affects a TCP connection with these ends. Either end may be the peer.

@@ -13,14 +13,20 @@ pub mod thread;
 pub mod timer;
 
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::AsFd;
 
 use nix::errno::Errno;
-use nix::sys::socket::{setsockopt, sockopt};
+use nix::sys::socket::{SockaddrStorage, setsockopt, sockopt};
 
 /// The error's message without Rust's "(os error N)".
 pub fn reason(error: &io::Error) -> String {
     error.raw_os_error().map_or_else(|| error.to_string(), |errno| Errno::from_raw(errno).desc().to_owned())
+}
+
+pub(crate) fn address_of(address: &SockaddrStorage) -> Option<IpAddr> {
+    let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
+    v4.or_else(|| address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))
 }
 
 /// Without `CAP_NET_ADMIN` in the initial user namespace, the size is limited to `net.core.rmem_max`.

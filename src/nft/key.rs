@@ -3,6 +3,8 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use crate::fault::joined;
+
 /// The type of a key or of an element: a datatype of nft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Kind {
@@ -333,7 +335,7 @@ impl fmt::Display for Key {
 
 /// Keys or values side by side, as nft writes a concatenation.
 pub(super) fn concat(fields: &[impl fmt::Display]) -> String {
-    fields.iter().map(ToString::to_string).collect::<Vec<_>>().join(" . ")
+    joined(fields, " . ")
 }
 
 /// Decodes an address of either version from its bytes in a packet. `None` for any other length.

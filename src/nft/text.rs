@@ -9,6 +9,7 @@ use super::sets::common_bits;
 use super::value::{
     Chain, Dynamic, Entry, Family, Hook, Order, Per, Rate, Reject, Rule, Ruleset, Set, Stmt, Table, Update, Verdict,
 };
+use crate::fault::joined;
 
 impl Display for Ruleset {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -152,8 +153,8 @@ impl Display for Hook {
         let (kind, hook, priority, devices) = self.parts();
         write!(f, "type {kind} hook {hook}")?;
         if !devices.is_empty() {
-            let devices: Vec<_> = devices.iter().map(|name| quoted(name)).collect();
-            write!(f, " devices = {{ {} }}", devices.join(", "))?;
+            let devices = joined(devices.iter().map(|name| quoted(name)), ", ");
+            write!(f, " devices = {{ {devices} }}")?;
         }
         write!(f, " priority {priority}; policy accept;")
     }
@@ -177,8 +178,7 @@ impl Hook {
 
 impl Display for Rule {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let stmts: Vec<_> = self.0.iter().map(Stmt::to_string).collect();
-        f.write_str(&stmts.join(" "))
+        f.write_str(&joined(&self.0, " "))
     }
 }
 

@@ -11,7 +11,7 @@ use super::request::HealRequest;
 use super::status::status;
 use super::targets::{SearchTargets, TargetSelector, Targets, nearby};
 use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
-use crate::fault::{Name, in_place};
+use crate::fault::{Name, in_place, joined};
 use crate::inject::{self, ActiveFault, NetnsSelector, concerns, everywhere, find_active, heal_caveat, owners};
 use crate::linux::netlink::nft::Nft;
 use crate::shell;
@@ -155,7 +155,7 @@ fn elsewhere_notes(elsewhere: &[(NetnsSelector, ActiveFault)]) -> Vec<String> {
             [NetnsSelector::Pod(pod)] => shell::option("--pod", pod),
             _ => "--everywhere".into(),
         };
-        let namespaces = origins.iter().map(|origin| in_place(&origin.to_string())).collect::<Vec<_>>().join(", ");
+        let namespaces = joined(origins.iter().map(|origin| in_place(&origin.to_string())), ", ");
         let caveat = heal_caveat(elsewhere.iter().any(|(_, fault)| fault.name == **name && fault.owner.is_some()));
         notes.push(format!("{name} is still active {namespaces}; run `playdead heal {name} {option}`{caveat}"));
     }

@@ -64,7 +64,7 @@ pub(super) fn add_node_ports(
             _ => BTreeSet::new(),
         };
         let at_port = |port| {
-            let ports = Some(Ports { first: port, last: port });
+            let ports = Some(Ports::single(port));
             PeerSpec { text: peer.text_with_port(port), host: peer.host.clone(), ports }
         };
         Ok(if ports.is_empty() { vec![peer.clone()] } else { ports.into_iter().map(at_port).collect() })
@@ -163,6 +163,6 @@ fn as_peers(cluster: &Cluster, node: &Node, ports: Option<Ports>, needs_port: bo
         .with_current_ports(node)?
         .ports()
         .into_iter()
-        .map(|port| PeerSpec::named(&node.name, Some(Ports { first: port, last: port })))
+        .map(|port| PeerSpec::named(&node.name, Some(Ports::single(port))))
         .collect())
 }

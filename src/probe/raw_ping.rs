@@ -16,6 +16,7 @@ use super::echo::{Echo, behind_ipv4_header};
 use super::socket::{errno_of, icmp, readable, without_port};
 use super::trace::{Ended, Trace};
 use super::{Options, Outcome, Probe, What, pace};
+use crate::linux::address_of;
 
 /// Sends echo requests until one gets a reply or an error, or until the timeout.
 pub(super) fn probe(target: SocketAddr, how: &Options) -> Result<Ended> {
@@ -76,9 +77,4 @@ impl Pinger {
         trace.note(What::IcmpError { kind, code, from });
         Some(Outcome::IcmpError { kind, code })
     }
-}
-
-fn address_of(address: &SockaddrStorage) -> Option<IpAddr> {
-    let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
-    v4.or_else(|| address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))
 }

@@ -15,7 +15,7 @@ use nix::dir::Dir;
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat, openat2, renameat};
 use nix::sys::stat::{Mode, mkdirat};
-use nix::unistd::{Gid, Uid, UnlinkatFlags, setfsgid, setfsuid, unlinkat};
+use nix::unistd::{Uid, UnlinkatFlags, User, setfsgid, setfsuid, unlinkat};
 
 use crate::linux::thread::start_in;
 
@@ -24,14 +24,8 @@ use crate::linux::thread::start_in;
 pub(super) struct Folder {
     path: PathBuf,
     open: File,
-    owner: Option<Owner>,
-}
-
-/// The user who owns a record, if another user writes it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Owner {
-    pub(crate) user: Uid,
-    pub(crate) group: Gid,
+    /// The user who owns the record, if another user writes it.
+    owner: Option<User>,
 }
 
 impl Folder {
@@ -40,8 +34,9 @@ impl Folder {
     ///
     /// # Errors
     /// Fails if the directory cannot be created, belongs to another user or is not empty.
-    pub(super) fn begin(path: &Path, owner: Option<Owner>) -> Result<Self> {
-        let open = as_owner(owner, || make_empty(path)).with_context(|| format!("cannot write {}", path.display()))?;
+    pub(super) fn begin(path: &Path, owner: Option<User>) -> Result<Self> {
+        let open = as_owner(owner.as_ref(), || make_empty(path))
+            .with_context(|| format!("cannot write {}", path.display()))?;
         Ok(Self { path: path.to_owned(), open, owner })
     }
 
@@ -78,18 +73,18 @@ impl Folder {
     /// Runs `act` in the parent directory of a file, and creates that directory if needed.
     fn within<T: Send>(&self, path: &str, act: impl FnOnce(&File, &str) -> Result<T> + Send) -> Result<T> {
         let (parent, name) = path.rsplit_once('/').unwrap_or((".", path));
-        as_owner(self.owner, || act(&directory(&self.open, Path::new(parent))?, name))
+        as_owner(self.owner.as_ref(), || act(&directory(&self.open, Path::new(parent))?, name))
             .with_context(|| format!("cannot write {}", self.path.join(path).display()))
     }
 }
 
 /// Runs `act` with the owner's file permissions, on a temporary thread because `setfsuid(2)` is per thread.
-fn as_owner<T: Send>(owner: Option<Owner>, act: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-    let Some(Owner { user, group }) = owner else { return act() };
+fn as_owner<T: Send>(owner: Option<&User>, act: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    let Some(owner) = owner else { return act() };
     thread::scope(|scope| {
         let acting = start_in(scope, move || {
-            setfsgid(group);
-            setfsuid(user);
+            setfsgid(owner.gid);
+            setfsuid(owner.uid);
             act()
         })?;
         acting.join().map_err(|_| anyhow!("a thread panicked"))?

@@ -17,7 +17,6 @@ mod timeline;
 mod writer;
 
 pub(crate) use event::{Event, FORMAT, HealthEvidence, Mark, MemberState, Observed, RunResult, Stamped};
-pub(crate) use folder::Owner;
 pub(crate) use plain::{cut, json, line, plain};
 pub(crate) use round::{EtcdRound, EvidenceKind, RoundReport, RoundResult, StuckConnection};
 pub(crate) use story::background_failure;

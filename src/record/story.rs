@@ -30,6 +30,7 @@ pub(super) struct Story<'a> {
     pub(super) failed: &'a [String],
 }
 
+#[derive(Default)]
 pub(super) struct Step<'a> {
     pub(super) id: &'a str,
     pub(super) text: &'a str,
@@ -172,25 +173,23 @@ impl<'a> Story<'a> {
             Event::Finish { outcome, failed } => (self.outcome, self.failed) = (Some(*outcome), failed),
             Event::Begin { text, .. } => {
                 let id = id.unwrap_or_default();
-                self.steps.push(Step {
-                    id,
-                    text,
-                    begin: ms,
-                    end: None,
-                    failed: None,
-                    failed_command: None,
-                    background_command: None,
-                    events: Vec::new(),
-                });
+                self.steps.push(Step { id, text, begin: ms, ..Step::default() });
             }
             Event::Fault { name, text, nodes, faults, .. } => {
                 // The fault ends at the latest with its longest lease.
                 let leases = faults.iter().map(|fault| fault["lease_ms"].as_f64().unwrap_or(f64::INFINITY));
                 let end = ms + leases.reduce(f64::max).unwrap_or(f64::INFINITY);
-                let packets = None;
-                let cycles = Vec::new();
                 self.unhealed.entry(name).or_default().push(self.faults.len());
-                self.faults.push(FaultSpan { step: id, name, text, nodes, begin: ms, end, packets, cycles });
+                self.faults.push(FaultSpan {
+                    step: id,
+                    name,
+                    text,
+                    nodes,
+                    begin: ms,
+                    end,
+                    packets: None,
+                    cycles: Vec::new(),
+                });
             }
             Event::Edge { name, down: true, .. } => {
                 self.update_faults(name, |fault| fault.cycles.push((ms, f64::INFINITY)));

@@ -7,10 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, anyhow};
+use nix::unistd::User;
 
 use super::event::{Event, Stamped};
 use super::excerpts::Excerpts;
-use super::folder::{Folder, Owner};
+use super::folder::Folder;
 use super::plain::{json, plain};
 use super::story::Story;
 use super::timed_output::{OutputSample, timed_lines};
@@ -56,22 +57,19 @@ impl Record {
     /// When the directory cannot be made, is another user's or is not empty.
     pub(crate) fn open(
         directory: Option<&Path>,
-        owner: Option<Owner>,
+        owner: Option<User>,
         listener: impl FnMut(&Stamped) + Send + 'static,
     ) -> Result<Self> {
         let folder = directory.map(|directory| Folder::begin(directory, owner)).transpose()?;
         let lines = folder.as_ref().map(|folder| folder.create("events.jsonl")).transpose()?;
-        let events = Vec::new();
-        let excerpts = Excerpts::default();
-        let failed = Vec::new();
         let inner = Inner {
             zero: None,
             next_views: None,
             step: None,
             lines,
-            events,
-            excerpts,
-            failed,
+            events: Vec::new(),
+            excerpts: Excerpts::default(),
+            failed: Vec::new(),
             listener: Box::new(listener),
         };
         Ok(Self {
@@ -116,6 +114,10 @@ impl Record {
         let mut inner = self.lock();
         let step = self.step.clone().or_else(|| inner.step.clone());
         inner.add(step, event);
+    }
+
+    pub(crate) fn note(&self, text: String) {
+        self.add(Event::Note { text });
     }
 
     /// Like [`add`](Self::add), for an event of a step other than the current one.

@@ -98,7 +98,7 @@ impl<'a> Faults<'a> {
                 // The heal records it beside the fault's verdict.
                 NoteKind::Gap => {}
                 NoteKind::Tip => log::debug!("{text}"),
-                NoteKind::Bystander | NoteKind::Advice | NoteKind::Unknown => self.record.add(Event::Note { text }),
+                NoteKind::Bystander | NoteKind::Advice | NoteKind::Unknown => self.record.note(text),
             }
         }
         replaced.and(started).map(|()| committed)
@@ -161,7 +161,7 @@ impl<'a> Faults<'a> {
         for Healed { key, evidence } in state.healed.iter_mut().filter(|healed| healed.evidence.awaits_reader()) {
             evidence.count_noticed_closes();
             if let Some(text) = evidence.describe_witnesses(&key.name) {
-                self.record.add(Event::Note { text: format!("{text} after its heal") });
+                self.record.note(format!("{text} after its heal"));
             }
         }
     }
@@ -183,7 +183,7 @@ impl<'a> Faults<'a> {
                 notes.extend(healed.evidence.problems(&key.name));
             }
             for text in notes {
-                self.record.add(Event::Note { text });
+                self.record.note(text);
             }
 
             errors.extend(healed.errors.into_iter().map(Error::from));

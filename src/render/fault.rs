@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::FORMAT;
 use crate::fault::{
-    Direction, Fault, Kind, Lifetime, Partition, Percent, ResolvedPeer, in_place, is_single, list_peers, same_family,
-    time,
+    Direction, Fault, Kind, Lifetime, Partition, Percent, ResolvedPeer, in_place, is_single, joined, list_peers,
+    same_family, time,
 };
 use crate::inject::{CommitResult, FaultDocument, Injected, InjectedPart};
 use crate::ops::{Planned, PlannedPart};
@@ -40,7 +40,7 @@ pub(crate) fn fault_line(place: &str, fault: &Fault, lifetime: &str) -> String {
 /// The options of a slow fault, such as `delay 100ms, rate 1mbit`.
 pub(crate) fn link_options(kind: Kind) -> Option<String> {
     let Kind::Slow(shape) = kind else { return None };
-    Some(shape.options().iter().map(|(name, value)| format!("{name} {value}")).collect::<Vec<_>>().join(", "))
+    Some(joined(shape.options().iter().map(|(name, value)| format!("{name} {value}")), ", "))
 }
 
 /// A line with the time that a slow fault adds to a round trip. `faults` has the fault of each target. Empty if there

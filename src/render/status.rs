@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use super::{Rendered, document};
-use crate::fault::{in_place, list_peer_names, list_peers, time, verb};
+use crate::fault::{in_place, joined, list_peer_names, list_peers, time, verb};
 use crate::inject::{Hits, Peer, describe_contacts, heal_caveat};
 use crate::ops::{FaultStatus, StatusReport};
 
@@ -90,8 +90,8 @@ fn block(all: &[&FaultStatus]) -> String {
     let list = if first.partition.is_some() { list_peer_names } else { list_peers };
     let mut peers = list(&Vec::from_iter(peers));
     if !fault.with.is_empty() {
-        let with: Vec<_> = fault.with.iter().map(ToString::to_string).collect();
-        let _ = write!(peers, " with {}", with.join(", "));
+        let with = joined(&fault.with, ", ");
+        let _ = write!(peers, " with {with}");
     }
     if !fault.except.is_empty() {
         let except: Vec<_> = fault.except.iter().map(Peer::target).collect();
@@ -104,7 +104,7 @@ fn block(all: &[&FaultStatus]) -> String {
     let fields = [
         ("kind", kind),
         ("peers", peers),
-        ("target", all.iter().map(|one| one.shown_place()).collect::<Vec<_>>().join(", ")),
+        ("target", joined(all.iter().map(|one| one.shown_place()), ", ")),
         ("since", fault.since.clone()),
         ("ends", ends(first)),
         ("hits", format!("{} to the peer, {} from it", sum(|one| one.hits.to), sum(|one| one.hits.from))),

@@ -21,6 +21,7 @@ use super::client::Client;
 use super::engines::RelayRequest;
 use super::protocol::{Notice, Reply};
 use crate::error::{Missing, last_line};
+use crate::fault::joined;
 use crate::linux::container::EngineEnvironment;
 use crate::linux::process::privilege::has_no_new_privs;
 use crate::linux::process::rights::{Capability, Rights};
@@ -140,7 +141,7 @@ pub(crate) fn own_command() -> String {
 pub(crate) fn command_line(words: &[OsString], quote: fn(&OsStr) -> String) -> String {
     // Quoting can hide the context by which a credential is recognized.
     let masked = |word: &OsString| word.to_str().map_or_else(|| word.clone(), |text| mask(text).into());
-    words.iter().map(|word| quote(&masked(word))).collect::<Vec<_>>().join(" ")
+    joined(words.iter().map(|word| quote(&masked(word))), " ")
 }
 
 /// Returns `sudo playdead SUBCOMMAND`, or why sudo refuses it. Without arguments, the subcommand must do nothing. sudo

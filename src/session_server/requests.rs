@@ -131,8 +131,7 @@ impl Flap {
     fn schedule(self, lifetime: &mut Lifetime) -> Result<FlapSchedule> {
         let Self { up, down, jitter, count, seed } = self;
         ensure!(seed.is_none() || jitter.is_some(), Usage("the seed of a flap has no effect without jitter".into()));
-        let jitter = jitter.unwrap_or(0);
         let seed = seed.unwrap_or_else(|| fastrand::u32(..).into());
-        apply_flap(FlapSchedule { up, down, jitter, seed, cycles: count, total: None }, lifetime)
+        apply_flap(FlapSchedule { up, down, jitter: jitter.unwrap_or(0), seed, cycles: count, total: None }, lifetime)
     }
 }

@@ -300,9 +300,8 @@ impl CommitArgs {
     pub(crate) fn schedule(&self) -> Option<FlapSchedule> {
         let FlapArgs { up, down, cycles, jitter, .. } = self.flap;
         let (up, down) = up.zip(down)?;
-        let jitter = jitter.unwrap_or(0);
         let seed = self.seed();
-        Some(FlapSchedule { up, down, jitter, seed, cycles, total: self.lease })
+        Some(FlapSchedule { up, down, jitter: jitter.unwrap_or(0), seed, cycles, total: self.lease })
     }
 
     /// The seed for all random choices.

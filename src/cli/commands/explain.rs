@@ -12,7 +12,9 @@ use crate::cli::{logging, out};
 use crate::drill::DrillKind;
 use crate::fault::symptoms::observation::Probe;
 use crate::fault::symptoms::signature::{Expect, allowed};
-use crate::fault::{BridgeReject, Connections, DelayLine, Device, Fault, Kind, Link, LinkKind, NetnsFacts, Proto};
+use crate::fault::{
+    BridgeReject, Connections, DelayLine, Device, Fault, Kind, Link, LinkKind, NetnsFacts, Proto, joined,
+};
 use crate::nft::compile;
 use crate::ops::example_fault;
 use crate::render;
@@ -125,13 +127,12 @@ fn outcomes(expect: Expect, probe: Probe) -> Value {
 }
 
 fn shown_peers(fault: &Fault) -> String {
-    fault.peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")
+    joined(&fault.peers, " and ")
 }
 
 fn write_signature(page: &mut String, expect: Expect) {
     for probe in Probe::ALL {
-        let [v4, v6] = [false, true]
-            .map(|v6| allowed(expect, probe, v6).iter().map(ToString::to_string).collect::<Vec<_>>().join(", or "));
+        let [v4, v6] = [false, true].map(|v6| joined(allowed(expect, probe, v6), ", or "));
         let _ = writeln!(page, "  {:<12} {v4}", probe.to_string());
         if v4 != v6 {
             let _ = writeln!(page, "  {:<12} {v6} (IPv6)", "");

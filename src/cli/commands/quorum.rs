@@ -50,14 +50,13 @@ fn of_etcd_url(
         contacts.push(further_endpoint(other, *which)?.to_owned());
     }
     let Selection { cluster, selectors, .. } = selection;
-    let etcd = Some(EtcdMembers { contacts, which: *which });
     let executor = privileges::for_entering(cluster, selectors, Credentials { of_nodes: false, of_etcd_urls: true })?;
     let request = HealthRequest {
         from: Vec::new(),
         selectors: selectors.clone(),
         needs_quorum: true,
         timeout: args.timeout,
-        etcd,
+        etcd: Some(EtcdMembers { contacts, which: *which }),
     };
     let (mut watch, _) = executor.watch_health(request)?;
     show(args, json, || watch.check(), |_| None)

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
@@ -21,6 +21,7 @@ use super::driver::{DefaultPorts, Driver, Question};
 use super::endpoint::{Access, Credentials, Endpoint, QueryError};
 use super::evidence::Evidence;
 use super::http_client::{Response, get, post};
+use crate::linux::thread::lock;
 
 const DEFAULT_PEER_PORT: u16 = 2380;
 /// The gateway's status for "no leader", "leader changed" and "request timed out".
@@ -267,14 +268,13 @@ impl<'a> Client<'a> {
 
     /// Sends a gateway request, and logs in if the server demands it.
     fn call(&mut self, path: &str, body: &str) -> Result<Response, QueryError> {
-        let tokens = || TOKENS.lock().unwrap_or_else(PoisonError::into_inner);
-        let token = tokens().get(&self.endpoint.address).cloned();
+        let token = lock(&TOKENS).get(&self.endpoint.address).cloned();
         let response = post(self.endpoint, path, body, token.as_deref())?;
         // The status for a missing or expired token depends on the request and on the version of etcd.
         if !matches!(response.status, 400 | 401 | 500) {
             return Ok(response);
         }
-        tokens().remove(&self.endpoint.address);
+        lock(&TOKENS).remove(&self.endpoint.address);
         let credentials = self.endpoint.access.credentials.as_ref().filter(|_| self.endpoint.evidence.is_active());
         let Some(credentials) = credentials else {
             let hint = "if auth is enabled, set ETCDCTL_USER and ETCDCTL_PASSWORD";
@@ -282,7 +282,7 @@ impl<'a> Client<'a> {
         };
         let token = self.login_error.clone().map_or_else(|| self.log_in(credentials), Err);
         let token = token.inspect_err(|error| self.login_error = Some(error.clone()))?;
-        tokens().insert(self.endpoint.address, token.clone());
+        lock(&TOKENS).insert(self.endpoint.address, token.clone());
         post(self.endpoint, path, body, Some(&token))
     }
 

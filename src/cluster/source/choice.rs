@@ -10,6 +10,7 @@ use serde::de::value::{Error, StrDeserializer};
 use crate::cluster::check::{Check, HttpPaths};
 use crate::cluster::node::{Node, by_name};
 use crate::cluster::server::{Server, known_checks};
+use crate::fault::joined;
 
 /// `[SERVICE=]CHECK[:PORT][/PATH]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,8 +37,8 @@ impl FromStr for CheckChoice {
             "none" if port.is_some() => return Err("none takes no port".into()),
             "none" => None,
             _ => Some(Check::deserialize::<StrDeserializer<Error>>(name.into_deserializer()).map_err(|_| {
-                let known: Vec<_> = known_checks().map(name_of_check).collect();
-                format!("expected tcp:PORT, http:PORT/PATH, none, {}", known.join(", "))
+                let known = joined(known_checks().map(name_of_check), ", ");
+                format!("expected tcp:PORT, http:PORT/PATH, none, {known}")
             })?),
         };
         if !path.is_empty() && name != "http" {

@@ -24,7 +24,7 @@ use crate::cluster::{
 };
 use crate::drill::spec::{Action, EtcdPlan, Victims};
 use crate::error::Usage;
-use crate::fault::{Members, PeerSpec};
+use crate::fault::{Members, PeerSpec, joined};
 use crate::inject::NetnsTarget;
 
 /// With fewer members, the others lose their quorum when one fails.
@@ -125,7 +125,7 @@ impl Etcd {
         if listed.is_empty() {
             listed.extend(&self.members);
         }
-        listed.iter().map(|member| member.endpoints[0].to_string()).collect::<Vec<_>>().join(",")
+        joined(listed.iter().map(|member| &member.endpoints[0]), ",")
     }
 
     fn check_health(&self) -> Result<Snapshot> {

@@ -41,7 +41,7 @@ use crate::record::{RoundReport, RoundResult};
 const MARGIN: Duration = Duration::from_millis(250);
 
 /// How a working client behaves.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Pace {
     /// The longest gap between successes without a fault.
     pub(super) period: Duration,

@@ -167,12 +167,11 @@ impl<'a> Evidence<'a> {
     }
 
     fn operation_stalls(&self, started_by: Duration) -> impl Iterator<Item = Stall<'a>> {
-        let end = self.fault.end;
         self.trace.operations().iter().filter(move |operation| operation.start <= started_by).map(move |operation| {
             Stall {
                 subject: Stalled::Operation,
                 from: operation.start,
-                until: operation.end.unwrap_or(end),
+                until: operation.end.unwrap_or(self.fault.end),
                 is_open: operation.end.is_none(),
             }
         })

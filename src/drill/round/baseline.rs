@@ -9,7 +9,7 @@ use crate::drill::client::Log;
 use crate::drill::judge::{self, Assume, Pace, Streak};
 use crate::drill::spec::{Drill, Judge, Limits};
 use crate::fault::time::text;
-use crate::record::{Event, RoundReport};
+use crate::record::RoundReport;
 
 /// If the client does not work after this long, the user gets advice. It may still be starting, so the round goes on.
 const ADVICE_DELAY: Duration = Duration::from_secs(2);
@@ -28,14 +28,7 @@ impl Execution<'_> {
     /// Observes the working client for `length`, in which a command must have time to exit.
     pub(super) fn without_fault(&mut self, length: Duration) -> Result<(Baseline, RoundReport)> {
         let Drill { down, settle, limits: Limits { timeout, .. }, .. } = *self.drill;
-        let unknown = Pace {
-            period: timeout,
-            slowest_reply: Duration::ZERO,
-            streams: 0,
-            has_sparse_traffic: false,
-            slow_traffic: None,
-            settle,
-        };
+        let unknown = Pace { period: timeout, settle, ..Pace::default() };
         let has_exited = |log: &Log| log.last_exit.is_some();
         let Some(warm) = self.wait_for_first_streak(unknown)? else {
             return Err(self.not_working("does not work without a fault"));
@@ -126,11 +119,10 @@ impl Execution<'_> {
             return Ok(early);
         }
 
-        let record = self.context.record;
         let mut has_advised = false;
         self.wait_until_working(pace, Duration::ZERO, timeout, |log| {
             if !has_advised && let Some(text) = advice_after_delay(log) {
-                record.add(Event::Note { text });
+                self.context.record.note(text);
                 has_advised = true;
             }
             has_exited(log)

@@ -136,7 +136,7 @@ impl Round<'_> {
             selectors: own.into_iter().chain(self.drill.selectors.clone()).collect(),
         })?;
         for text in notes {
-            record.add(Event::Note { text });
+            record.note(text);
         }
         Ok(observer)
     }

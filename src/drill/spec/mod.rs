@@ -15,7 +15,7 @@ pub(crate) use self::patterns::{Pattern, Patterns};
 pub(crate) use self::request::Request;
 use crate::cluster::Cluster;
 use crate::fault::time::seconds;
-use crate::fault::{Connections, FaultRequest, Kind, Lifetime, OpenConnections, ProgramScope, Shape};
+use crate::fault::{Connections, FaultRequest, Kind, Lifetime, OpenConnections, ProgramScope, Shape, joined};
 use crate::ops::{Inside, TargetSelector};
 
 /// What counts as one operation of the client.
@@ -123,7 +123,7 @@ impl Drill {
     }
 
     pub(super) fn peers(&self) -> String {
-        self.request.peers.iter().map(|peer| peer.text.as_str()).collect::<Vec<_>>().join(" ")
+        joined(self.request.peers.iter().map(|peer| &peer.text), " ")
     }
 
     fn kinds(&self) -> &[DrillKind] {

@@ -76,7 +76,7 @@ impl Shape {
         let options = [
             ("delay", time(self.delay)),
             ("delay-jitter", time(self.jitter)),
-            ("rate", self.rate.map(rate_text)),
+            ("rate", self.rate.map(|rate| in_largest_unit(rate, RATE_UNITS))),
             ("reorder", share(self.reorder)),
             ("duplicate", share(self.duplicate)),
             ("corrupt", share(self.corrupt)),
@@ -124,10 +124,6 @@ impl FromStr for Shape {
 fn time_text(time: Duration) -> String {
     let units = [("s", 1_000_000_000), ("ms", 1_000_000), ("us", 1_000), ("ns", 1)];
     in_largest_unit(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX), units)
-}
-
-fn rate_text(rate: u64) -> String {
-    in_largest_unit(rate, RATE_UNITS)
 }
 
 fn in_largest_unit(value: u64, units: [(&str, u64); 4]) -> String {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
 
+use crate::fault::text::list::joined;
 use crate::fault::{Fault, NetnsFacts};
 
 /// Identifies the sockets that a process opens.
@@ -88,7 +89,7 @@ impl MatchedCgroups {
 
     /// `None` if there are no IDs, or too many to store.
     pub fn to_field(&self) -> Option<String> {
-        let text = self.0.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+        let text = joined(&self.0, " ");
         (1..=Self::MAX_BYTES).contains(&text.len()).then_some(text)
     }
 

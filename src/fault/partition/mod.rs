@@ -8,6 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::kind::Proto;
+use crate::fault::text::list::joined;
 
 /// Groups of connected nodes. Two nodes are disconnected unless they share a group. A node that is in no group is
 /// connected to all nodes.
@@ -135,7 +136,7 @@ impl Partition {
 
     /// Formats the groups as on the command line: `etcd1 etcd2,etcd3`.
     pub fn shown_groups(&self) -> String {
-        self.groups().iter().map(|group| group.join(",")).collect::<Vec<_>>().join(" ")
+        joined(self.groups().iter().map(|group| group.join(",")), " ")
     }
 
     /// The blocked protocols. A one-way partition blocks only IP, because a sender soon stops without ARP replies.
@@ -157,18 +158,6 @@ impl Partition {
         let pairs = (0..self.nodes.len()).flat_map(|to| (0..self.nodes.len()).map(move |from| (from, to)));
         let cut = pairs.filter(|(from, to)| !self.arrives(*from, *to));
         cut.map(|(from, to)| (self.nodes[from].as_str(), self.nodes[to].as_str())).collect()
-    }
-
-    /// Returns each node that blocks packets, with the senders that it blocks.
-    pub fn blocked_senders(&self) -> Vec<(&str, Vec<&str>)> {
-        let mut deaf: Vec<(&str, Vec<&str>)> = Vec::new();
-        for (from, to) in self.cuts() {
-            match deaf.last_mut() {
-                Some((node, unheard)) if *node == to => unheard.push(from),
-                _ => deaf.push((to, vec![from])),
-            }
-        }
-        deaf
     }
 }
 
@@ -236,7 +225,6 @@ mod tests {
         let split = of("a b,c", false).unwrap();
         assert_eq!(split.cuts(), [("b", "a"), ("c", "a"), ("a", "b"), ("a", "c")]);
         assert_eq!(of("a,c b,c", false).unwrap().cuts(), [("b", "a"), ("a", "b")]);
-        assert_eq!(split.blocked_senders(), [("a", vec!["b", "c"]), ("b", vec!["a"]), ("c", vec!["a"])]);
     }
 
     #[test]

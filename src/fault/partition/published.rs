@@ -12,7 +12,7 @@ const LABEL: &str = "published ports";
 
 impl ResolvedPeer {
     pub(crate) fn published(address: IpAddr, port: u16) -> Self {
-        Self { net: address.into(), ports: Some(Ports { first: port, last: port }), label: Some(LABEL.to_owned()) }
+        Self { net: address.into(), ports: Some(Ports::single(port)), label: Some(LABEL.to_owned()) }
     }
 
     pub(crate) fn is_published(&self) -> bool {

@@ -60,7 +60,8 @@ pub(crate) fn is_routable(address: &IpAddr) -> bool {
     !address.is_loopback() && !is_link_local(address)
 }
 
-fn is_link_local(address: &IpAddr) -> bool {
+/// Whether it is an IPv6 link-local address.
+pub(crate) fn is_link_local(address: &IpAddr) -> bool {
     matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
 }
 

@@ -10,12 +10,13 @@ mod url;
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use crate::fault::text::list::joined;
 use crate::id::ProcessId;
 
 pub(crate) use json::deserialize_peers;
@@ -35,6 +36,10 @@ pub struct Ports {
 impl Ports {
     /// The default of `net.ipv4.ip_local_port_range`.
     pub(crate) const EPHEMERAL: Self = Self { first: 32768, last: 60999 };
+
+    pub(crate) fn single(port: u16) -> Self {
+        Self { first: port, last: port }
+    }
 
     /// Whether the range contains the port.
     pub fn contains(self, port: u16) -> bool {
@@ -285,6 +290,11 @@ pub(crate) fn has_host(peers: &[ResolvedPeer], address: IpAddr) -> bool {
     peers.iter().any(|peer| peer.ports.is_none() && peer.net.contains(&address))
 }
 
+/// Whether a peer includes this address and port.
+pub(crate) fn has_endpoint(peers: &[ResolvedPeer], endpoint: SocketAddr) -> bool {
+    peers.iter().any(|peer| peer.names(endpoint.ip(), endpoint.port()))
+}
+
 /// Returns the peers that the user named, with split prefixes joined again.
 pub fn named(peers: &[ResolvedPeer]) -> Vec<ResolvedPeer> {
     named_iter(peers).collect()
@@ -332,8 +342,8 @@ pub fn list_peers(peers: &[ResolvedPeer]) -> String {
     }
     let text = |peer: &ResolvedPeer| {
         let Some(label) = peer.label.as_deref() else { return peer.to_string() };
-        let addresses: Vec<_> = by_label[label].iter().map(ToString::to_string).collect();
-        format!("{} ({})", display_label(label), addresses.join(", "))
+        let addresses = joined(&by_label[label], ", ");
+        format!("{} ({addresses})", display_label(label))
     };
     abbreviate(entries.into_iter().map(text))
 }

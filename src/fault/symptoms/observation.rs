@@ -8,6 +8,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Deserializer, Serialize};
 
+use crate::fault::text::list::joined;
+
 /// A connectivity test that imitates one kind of client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -86,8 +88,8 @@ impl std::str::FromStr for Probe {
 
     fn from_str(name: &str) -> Result<Self, String> {
         Self::ALL.into_iter().find(|probe| probe.name().eq_ignore_ascii_case(name)).ok_or_else(|| {
-            let names: Vec<_> = Self::ALL.iter().map(|probe| probe.name()).collect();
-            format!("unknown probe; expected one of {}", names.join(", "))
+            let names = joined(Self::ALL.iter().map(|probe| probe.name()), ", ");
+            format!("unknown probe; expected one of {names}")
         })
     }
 }

@@ -41,11 +41,22 @@ pub(crate) fn deserialize_list<'de, D: Deserializer<'de>, T>(
     Ok(lists.into_iter().flatten().collect())
 }
 
+/// Displays the items with `separator` between them.
+pub(crate) fn joined(items: impl IntoIterator<Item = impl Display>, separator: &str) -> String {
+    let texts: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
+    texts.join(separator)
+}
+
 /// Joins ports or endpoints for a note, in the syntax of a list option.
 pub(crate) fn short_list(items: impl IntoIterator<Item = impl Display>) -> String {
-    let items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
-    match items.split_at_checked(MAX_LISTED) {
-        Some((listed, rest @ [_, ..])) => format!("{} and {} more", listed.join(","), rest.len()),
-        _ => items.join(","),
+    list_at_most(MAX_LISTED, items, ",")
+}
+
+/// Joins the first `limit` items, and counts the rest.
+pub(crate) fn list_at_most(limit: usize, items: impl IntoIterator<Item = impl Display>, separator: &str) -> String {
+    let items = Vec::from_iter(items);
+    match items.split_at_checked(limit) {
+        Some((listed, rest @ [_, ..])) => format!("{} and {} more", joined(listed, separator), rest.len()),
+        _ => joined(&items, separator),
     }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::witness::{UnreadCloses, Witness, Witnesses};
-use crate::fault::{Contact, Ports};
+use crate::fault::{Contact, Ports, list_at_most};
 use crate::inject::read::counters::Packets;
 use crate::inject::slow::Dropped;
 
@@ -145,7 +145,7 @@ impl FaultEvidence {
     pub(crate) fn describe_witnesses(&self, name: &str) -> Option<String> {
         let names = self.witness_names();
         let is_worth_saying = self.verdict() == Verdict::Tested && !names.is_empty();
-        is_worth_saying.then(|| format!("{name} was hit by {}", list_some(&names)))
+        is_worth_saying.then(|| format!("{name} was hit by {}", list_at_most(MAX_LISTED, &names, ", ")))
     }
 
     /// One line for each reason why the verdict is not [`Verdict::Tested`].
@@ -221,15 +221,7 @@ pub(crate) fn describe_contacts(contacts: &BTreeSet<Contact>) -> String {
     // Ephemeral ports are more likely those of the program's own clients.
     let mut sorted: Vec<_> = contacts.iter().collect();
     sorted.sort_by_key(|contact| Ports::EPHEMERAL.contains(contact.endpoint.port()));
-    let contacts: Vec<_> = sorted.iter().map(ToString::to_string).collect();
-    format!("the program contacted {}", list_some(&contacts))
-}
-
-fn list_some(items: &[String]) -> String {
-    match items.split_at_checked(MAX_LISTED) {
-        Some((listed, rest)) if !rest.is_empty() => format!("{} and {} more", listed.join(", "), rest.len()),
-        _ => items.join(", "),
-    }
+    format!("the program contacted {}", list_at_most(MAX_LISTED, sorted, ", "))
 }
 
 impl From<Witnesses> for FaultEvidence {

@@ -9,6 +9,7 @@ use std::time::Instant;
 use anyhow::{Context, Error, Result};
 
 use super::resume::send_answers;
+use crate::fault::joined;
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::{READ_TIMEOUT, counted, expired};
@@ -170,7 +171,7 @@ impl<'a> Round<'a> {
         // If this fails, the dropped replies are only retransmitted later.
         let _ = send_answers(self.ns, self.nft, &faults);
 
-        let names = || faults.iter().map(|fault| fault.name.to_string()).collect::<Vec<_>>().join(", ");
+        let names = || joined(faults.iter().map(|fault| &fault.name), ", ");
         self.nft.commit(&self.delete).with_context(|| format!("cannot heal {}", names()))?;
         log::debug!("deleted the tables of {}", names());
 

@@ -21,7 +21,7 @@ use super::read::active::{ActiveFault, heal_caveat, overlap_note};
 use super::read::survey::{READ_TIMEOUT, Survey, Surveyed, complete, faults_of};
 use super::read::tables::outline;
 use crate::error::all_of;
-use crate::fault::{Name, ResolvedPeer, in_place, meet};
+use crate::fault::{Name, ResolvedPeer, in_place, joined, meet};
 use crate::linux::netlink::nft::Nft;
 
 /// Interval between checks for whether a held fault has been released.
@@ -143,7 +143,7 @@ impl HealSelection {
     fn notes(&self, all: &[ActiveFault]) -> impl Iterator<Item = String> {
         self.shared.iter().map(|(text, names)| {
             let caveat = heal_caveat(all.iter().any(|fault| names.contains(&fault.name) && fault.owner.is_some()));
-            let names = names.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+            let names = joined(names, " ");
             format!("{text} is not the only peer of {names}; run `playdead heal {names}` to heal all the peers{caveat}")
         })
     }

@@ -8,9 +8,11 @@ use ipnet::IpNet;
 
 use super::kernel;
 use crate::error::Usage;
-use crate::fault::{ControlGroup, Feature, Host, IMPLIED, PeerSpec, Ports, ResolvedPeer, SocketOwner, is_single};
+use crate::fault::partition::shares::is_link_local;
+use crate::fault::{
+    ControlGroup, Feature, Host, IMPLIED, PeerSpec, Ports, ResolvedPeer, SocketOwner, has_endpoint, is_single,
+};
 use crate::id::{Inode, ProcessId};
-use crate::linux::netlink::route::is_link_local;
 use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::netns::NetNs;
 use crate::linux::process::cgroup::{self, Group};
@@ -240,7 +242,7 @@ pub(crate) fn connects_from_other_address(snapshot: &Snapshot, listens_at: &[Soc
 
     for socket in snapshot.writable_tcp()?.filter(|socket| found.sockets.contains(&socket.inode)) {
         let source = socket.local.ip();
-        let is_accepted = found.serve.iter().any(|served| served.names(source, socket.local.port()));
+        let is_accepted = has_endpoint(&found.serve, socket.local);
         if source.is_loopback() && !is_accepted && !here.contains(&source.into()) {
             return Ok(true);
         }
@@ -282,7 +284,7 @@ fn parse_port_range(text: &str) -> Option<Ports> {
 }
 
 pub(in crate::inject) fn target(ip: IpAddr, port: u16, label: &str) -> ResolvedPeer {
-    ResolvedPeer { net: ip.into(), ports: Some(Ports { first: port, last: port }), label: Some(label.to_owned()) }
+    ResolvedPeer { net: ip.into(), ports: Some(Ports::single(port)), label: Some(label.to_owned()) }
 }
 
 /// A peer that the user did not name.

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use crate::fault::{Fault, ResolvedPeer, is_single};
+use crate::fault::{Fault, ResolvedPeer, has_endpoint, is_single};
 
 /// A later refusal counts as none, because the client is not observed meanwhile.
 const REFUSAL_TIMEOUT: Duration = Duration::from_millis(250);
@@ -24,8 +24,7 @@ impl Peers {
     }
 
     pub(super) fn contains(&self, endpoint: SocketAddr) -> bool {
-        let is_in = |list: &[ResolvedPeer]| list.iter().any(|peer| peer.names(endpoint.ip(), endpoint.port()));
-        is_in(&self.named) && !is_in(&self.except)
+        has_endpoint(&self.named, endpoint) && !has_endpoint(&self.except, endpoint)
     }
 
     pub(super) fn has_address(&self, address: IpAddr) -> bool {

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::Result;
 
 use crate::fault::partition::shares::is_routable;
-use crate::fault::{Fault, NetnsFacts, Note, Proto, ResolvedPeer, is_single, short_list};
+use crate::fault::{Fault, NetnsFacts, Note, Proto, ResolvedPeer, has_endpoint, is_single, short_list};
 use crate::inject::netns::localhost::LOOPBACK;
 use crate::inject::netns::target::routable_addresses;
 use crate::linux::netlink::sockets::{Protocol, Served};
@@ -62,7 +62,7 @@ fn open_in_other_family(snapshot: &Snapshot, fault: &Fault, peers: &[&ResolvedPe
 
     let named = served.iter().filter(|at| peers.iter().any(|peer| peer.names(at.ip(), at.port())));
     let counterparts: BTreeSet<_> = named.map(|at| Class { is_ipv4: !at.is_ipv4(), ..Class::of(at) }).collect();
-    let is_missed = |at: &SocketAddr| !fault.peers.iter().any(|peer| peer.names(at.ip(), at.port()));
+    let is_missed = |at: &SocketAddr| !has_endpoint(&fault.peers, *at);
     Ok(served.into_iter().filter(|at| counterparts.contains(&Class::of(at)) && is_missed(at)).collect())
 }
 

@@ -8,9 +8,9 @@ use ipnet::IpNet;
 
 use super::devices::dead_devices;
 use super::{linked, moving_addresses, multicast, routing};
-use crate::fault::partition::shares::is_routable;
-use crate::fault::{DeadDevices, Fault, NetnsFacts, Note, ResolvedPeer, has_host};
-use crate::linux::netlink::route::{Address, Neighbour, is_link_local};
+use crate::fault::partition::shares::{is_link_local, is_routable};
+use crate::fault::{DeadDevices, Fault, NetnsFacts, Note, ResolvedPeer, has_host, list_at_most};
+use crate::linux::netlink::route::{Address, Neighbour};
 use crate::linux::snapshot::Snapshot;
 
 /// Maximum number of extra addresses listed in a note.
@@ -113,13 +113,9 @@ fn still_reachable(others: &[IpAddr]) -> Option<Note> {
     if others.is_empty() {
         return None;
     }
-    let listed = others.iter().take(MAX_LISTED).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let more =
-        if others.len() > MAX_LISTED { format!(" and {} more", others.len() - MAX_LISTED) } else { String::new() };
+    let listed = list_at_most(MAX_LISTED, others, ", ");
     let which = if others.len() == 1 { "that address" } else { "those addresses" };
-    Some(Note::gap(format!(
-        "the peer appears to be still reachable at {listed}{more}; add {which} to block it completely"
-    )))
+    Some(Note::gap(format!("the peer appears to be still reachable at {listed}; add {which} to block it completely")))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use anyhow::{Result, bail};
 use ipnet::IpNet;
 
 use crate::error::Missing;
-use crate::fault::{Fault, Feature, Holder, KernelSupport, Kind, Lifetime, Note, ResolvedPeer, in_place};
+use crate::fault::{Fault, Feature, Holder, KernelSupport, Kind, Lifetime, Note, ResolvedPeer, in_place, joined};
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::kernel;
 use crate::linux::netlink::nft::Nft;
@@ -106,8 +106,8 @@ fn note(plan: &FaultPlan) -> Option<Note> {
 
     let mut features: Vec<_> = limits.iter().map(|limit| limit.feature.as_str()).collect();
     features.dedup();
-    let costs: Vec<_> = limits.iter().map(|limit| limit.cost.as_str()).collect();
-    Some(Note::gap(format!("this kernel lacks {}: {}", features.join(", "), costs.join("; "))))
+    let costs = joined(limits.iter().map(|limit| &limit.cost), "; ");
+    Some(Note::gap(format!("this kernel lacks {}: {costs}", features.join(", "))))
 }
 
 fn limits(plan: &FaultPlan) -> Vec<Limit> {

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::Result;
 use ipnet::IpNet;
 
-use crate::fault::{Connections, Direction, Fault, Kind, Lifetime, Note, has_host, in_place, same_family};
+use crate::fault::{Connections, Direction, Fault, Kind, Lifetime, Note, has_host, in_place, joined, same_family};
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::localhost::LOOPBACK;
 use crate::inject::netns::target::{NetnsSelector, routable_addresses};
@@ -45,7 +45,7 @@ pub(super) fn note(FaultPlan { place, fault, .. }: &FaultPlan, snapshot: &Snapsh
         let addresses = port.address.map_or_else(|| host.clone(), |bound| vec![bound]).into_iter().filter(is_dialed);
         addresses.map(|address| shell::quote(SocketAddr::new(address, port.host_port).to_string())).collect::<Vec<_>>()
     };
-    let peers = match missed.iter().flat_map(endpoints).collect::<Vec<_>>().join(" ") {
+    let peers = match joined(missed.iter().flat_map(endpoints), " ") {
         peers if !peers.is_empty() => peers,
         // The engine of another user cannot be queried.
         _ if containers.is_empty() && processes::ports_served_at(snapshot, &own)?.into_iter().any(is_missed) => {

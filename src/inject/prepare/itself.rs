@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use anyhow::{Result, bail};
 
 use crate::error::Usage;
+use crate::fault::partition::shares::is_link_local;
 use crate::fault::{FaultRequest, Host, PeerSpec, Ports, in_place};
 use crate::inject::netns::processes;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
 use crate::inject::preflight::is_host_network;
-use crate::linux::netlink::route::is_link_local;
 use crate::linux::netlink::sockets::Protocol;
 use crate::linux::snapshot::Snapshot;
 
@@ -52,7 +52,7 @@ pub(super) fn substitute(target: &NetnsTarget, snapshot: &Snapshot, request: &Fa
                 if ports.is_empty() {
                     bail!("{} is not listening on any port; name the port as :PORT", target.origin);
                 }
-                peers.extend(ports.into_iter().map(|port| peer(Some(Ports { first: port, last: port }))));
+                peers.extend(ports.into_iter().map(|port| peer(Some(Ports::single(port)))));
             }
             (Host::Itself, ports) => peers.push(peer(ports)),
             _ => peers.push(spec),

@@ -8,7 +8,7 @@ use anyhow::{Result, bail};
 
 use crate::error::{Missing, Usage};
 use crate::fault::partition::shares::Process;
-use crate::fault::{Feature, Member, Proto, ResolvedPeer};
+use crate::fault::{Feature, Member, Proto, ResolvedPeer, joined};
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::processes::{self, Processes};
 use crate::inject::netns::{kernel, target::NetnsTarget};
@@ -19,7 +19,7 @@ use crate::linux::snapshot::Snapshot;
 /// Finds the processes of the nodes. Changes nothing.
 pub(super) fn find(target: Option<&NetnsTarget>, nodes: Vec<Process>) -> Result<Vec<Member>> {
     let Some(target) = target else {
-        let names = nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
+        let names = joined(nodes.iter().map(|node| &node.name), ", ");
         bail!(Usage(format!("{names} share a network namespace; run the partition on their host, without via")));
     };
     let snapshot = Snapshot::of(&target.ns);

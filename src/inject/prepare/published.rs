@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::Result;
 
 use crate::fault::partition::shares::{NodeFacts, is_routable};
-use crate::fault::{Fault, Note, ResolvedPeer, short_list};
+use crate::fault::{Fault, Note, ResolvedPeer, has_endpoint, short_list};
 use crate::inject::companion;
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::containers;
@@ -76,7 +76,7 @@ pub(super) fn proxy_note(FaultPlan { place, fault, .. }: &FaultPlan, snapshot: &
 }
 
 fn is_peer(fault: &Fault, at: SocketAddr) -> bool {
-    fault.peers.iter().any(|peer| peer.names(at.ip(), at.port())) && !fault.excepts(at)
+    has_endpoint(&fault.peers, at) && !fault.excepts(at)
 }
 
 /// For a fault in a client, which has the addresses `own`.

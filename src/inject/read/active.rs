@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use super::counters::{BothHits, Hits, Packets};
 use crate::fault::{
     Bounds, Fault, HitCheck, Kind, Lifetime, MacAddresses, MatchedCgroups, Meta, MovedCgroups, Name, PartitionExtent,
-    ResolvedPeer, ResolvedScope, list_peers, marked_kind,
+    ResolvedPeer, ResolvedScope, joined, list_peers, marked_kind,
 };
 use crate::nft::Family;
 
@@ -144,8 +144,8 @@ impl ActiveFault {
             return Some("not activated: injection is pending or was interrupted".into());
         }
         if left < all {
-            let families: Vec<_> = self.families.iter().map(|family| family.name()).collect();
-            return Some(format!("only {left} of {all} tables remain ({})", families.join(", ")));
+            let families = joined(self.families.iter().map(|family| family.name()), ", ");
+            return Some(format!("only {left} of {all} tables remain ({families})"));
         }
         (self.with_rules < all).then(|| format!("only {} of {all} tables still have rules", self.with_rules))
     }

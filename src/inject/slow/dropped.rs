@@ -4,7 +4,7 @@ use std::ops::Add;
 
 use serde::{Deserialize, Serialize};
 
-use crate::fault::Note;
+use crate::fault::{Note, joined};
 
 /// Dropped packets by cause.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ impl Dropped {
             (self.unsent, "could not be sent"),
         ];
         let causes = causes.iter().filter(|(count, _)| *count > 0).map(|(count, cause)| format!("{count} {cause}"));
-        let causes = causes.collect::<Vec<_>>().join(", ");
+        let causes = joined(causes, ", ");
         (self.total() > 0).then(|| Note::advice(format!("the slow link dropped packets: {causes}")))
     }
 }

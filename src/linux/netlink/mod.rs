@@ -13,7 +13,7 @@ mod table_cache;
 
 use std::cell::RefCell;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
 use anyhow::{Context, Result};
@@ -26,6 +26,7 @@ use rtnetlink::packet_core::{
 };
 
 use super::netns::NetNs;
+use crate::linux::thread::lock;
 use crate::nft::encode::netlink::{HEADER, NLM_F_DUMP_INTR, NLMSG_DONE, NLMSG_ERROR, messages, u16_at, u32_at};
 
 /// Maximum number of attempts for a dump that is interrupted by concurrent changes.
@@ -83,7 +84,7 @@ impl NetlinkSocket {
 
     /// Hold this lock from a request to the end of its reply, so that no thread reads another thread's reply.
     pub(super) fn take_turn(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.turn)
     }
 
     pub(super) fn send(&self, bytes: &[u8]) -> nix::Result<()> {

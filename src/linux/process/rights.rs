@@ -14,10 +14,6 @@ use crate::linux::netns::NetNs;
 pub enum Capability {
     /// Change rules, links and addresses.
     NetAdmin = 12,
-    /// Send and capture raw packets.
-    NetRaw = 13,
-    /// Inspect the processes of other users.
-    SysPtrace = 19,
     /// Enter namespaces, and mount.
     SysAdmin = 21,
 }

@@ -12,6 +12,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt};
 use socket2::{Domain, Protocol, Socket, Type};
 
+use crate::linux::address_of;
 use crate::linux::netns::NetNs;
 use crate::nft::OWN_PING_SEQUENCE;
 
@@ -93,7 +94,7 @@ impl Pinger {
         let mut parts = [IoSliceMut::new(&mut buffer)];
         let fd = self.socket.as_raw_fd();
         let heard = recvmsg::<SockaddrStorage>(fd, &mut parts, Some(&mut control), MsgFlags::empty())?;
-        let from = heard.address.as_ref().and_then(address);
+        let from = heard.address.as_ref().and_then(address_of);
         let bytes = heard.bytes;
         let hop_limit = heard.cmsgs()?.find_map(|message| match message {
             ControlMessageOwned::Ipv6HopLimit(limit) => u8::try_from(limit).ok(),
@@ -117,11 +118,6 @@ impl Pinger {
 fn id() -> u16 {
     let [.., high, low] = std::process::id().to_be_bytes();
     u16::from_be_bytes([high, low])
-}
-
-fn address(from: &SockaddrStorage) -> Option<IpAddr> {
-    let v4 = from.as_sockaddr_in().map(|from| IpAddr::V4(from.ip()));
-    v4.or_else(|| from.as_sockaddr_in6().map(|from| IpAddr::V6(from.ip())))
 }
 
 #[cfg(test)]

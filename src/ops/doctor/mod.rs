@@ -9,7 +9,7 @@ use super::targets::Targets;
 use crate::cluster::{LOGIN_TIMEOUT, Node};
 use crate::fault::{
     Direction, Fault, FaultRequest, Feature, Host, KernelSupport, Kind, Lifetime, Name, NetnsFacts, PeerSpec,
-    ResolvedPeer, ResolvedRequest, parse_peers,
+    ResolvedPeer, ResolvedRequest, joined, parse_peers,
 };
 use crate::inject::{
     NetnsTarget, PlanOptions, Program, Sockets, block_inbound, detect_kernel, fallback_cost, is_closed, look_up,
@@ -137,8 +137,8 @@ fn kernel_level(support: KernelSupport) -> Vec<Finding> {
     if support == KernelSupport::FULL {
         return vec![Finding::ok("kernel", "full nftables support")];
     }
-    let missing: Vec<_> = support.missing().map(Feature::name).collect();
-    let level = Finding::new("kernel", Severity::Limited, format!("lacks {}", missing.join(",")));
+    let missing = joined(support.missing().map(Feature::name), ",");
+    let level = Finding::new("kernel", Severity::Limited, format!("lacks {missing}"));
     let describe = |feature: Feature| {
         let finding = Finding::new(feature.to_string(), Severity::Limited, format!("need {}", feature.requirement()));
         finding.costs(fallback_cost(feature).unwrap_or_else(|| "faults behave the same, with more rules".into()))

@@ -7,6 +7,7 @@ use anyhow::Result;
 
 use crate::cluster::{LOGIN_TIMEOUT, Node};
 use crate::error::{Missing, NameTaken, Usage, is_of, needs_sudo};
+use crate::fault::joined;
 use crate::linux::thread::at_once;
 use crate::linux::timer;
 use crate::session::protocol::{Hello, Request, nanos};
@@ -92,7 +93,7 @@ pub(super) fn on_all<T: Send>(
     if failed.iter().all(|(_, error)| is_of::<NameTaken>(error)) {
         return Err(failed.remove(0).1);
     }
-    let list = failed.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+    let list = joined(failed.iter().map(|(name, _)| *name), ", ");
     let summary = format!("{} of {} nodes failed ({list}); nothing was changed", failed.len(), names.len());
     let lines = failed.iter().map(|(name, error)| format!("{name}: {error:#}")).collect();
     let exit_code = match () {

@@ -48,20 +48,17 @@ pub(super) struct RemotePart {
 impl RemotePart {
     pub(super) fn new(Host { node, session, hello, clock }: Host, plan: PrepareReply) -> Self {
         let facts = NodeFacts { name: node.name.clone(), ..hello.facts() };
-        let namespace = hello.namespace;
-        let session = Arc::new(Mutex::new(session));
-        let is_replaced = Arc::default();
         Self {
             node,
-            namespace,
+            namespace: hello.namespace,
             facts,
             plan,
             committed: None,
             committed_ms: None,
             clock,
-            session,
+            session: Arc::new(Mutex::new(session)),
             renewer: None,
-            is_replaced,
+            is_replaced: Arc::default(),
         }
     }
 

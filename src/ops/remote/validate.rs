@@ -59,7 +59,6 @@ fn fault_parts(nodes: &[Node], resolved: &ResolvedRequest, lease: Duration) -> R
     let mut hosts = Host::connect_all(nodes)?;
     let mut namespaces = HashSet::new();
     hosts.retain(|host| namespaces.insert(host.hello.namespace.clone()));
-    let allow_host_network = request.allow_host_network;
     // A held fault is a lease on its host, which an identical fault would restart.
     let separate = request.separate || request.lifetime == Lifetime::Held;
     let fault = Some(FaultRequest { separate: false, ..request.clone() });
@@ -67,7 +66,7 @@ fn fault_parts(nodes: &[Node], resolved: &ResolvedRequest, lease: Duration) -> R
         fault: fault.clone(),
         gone: Vec::new(),
         partition: None,
-        allow_host_network,
+        allow_host_network: request.allow_host_network,
         separate,
         left_to_others,
         ignores_health_checks: true,
@@ -142,18 +141,15 @@ fn partition_parts(
         let fault = (!share.peers.is_empty()).then(|| share_as_request(&share, overrides));
         let gone: Vec<_> = replaced.iter().cloned().chain(fault.is_none().then_some(share.name)).collect();
         if fault.is_some() || host.hello.partitions.iter().any(|(name, _)| gone.contains(name)) {
-            let allow_host_network = overrides.allow_host_network;
-            let partition = share.partition;
-            let left_to_others = LeftToOtherTargets::default();
             parts.push((
                 host,
                 Part {
                     fault,
                     gone,
-                    partition,
-                    allow_host_network,
+                    partition: share.partition,
+                    allow_host_network: overrides.allow_host_network,
                     separate,
-                    left_to_others,
+                    left_to_others: LeftToOtherTargets::default(),
                     ignores_health_checks: true,
                     machines: BTreeSet::new(),
                     macs: share.macs,

@@ -127,11 +127,7 @@ fn whole_node<'a>(cluster: &'a Cluster, peer: &PeerSpec) -> Option<&'a Node> {
 }
 
 fn at_port(peer: &PeerSpec, port: u16) -> PeerSpec {
-    PeerSpec {
-        text: peer.text_with_port(port),
-        host: peer.host.clone(),
-        ports: Some(Ports { first: port, last: port }),
-    }
+    PeerSpec { text: peer.text_with_port(port), host: peer.host.clone(), ports: Some(Ports::single(port)) }
 }
 
 /// Whether `other` is worth a lookup, which may query a container engine. Pods have their own namespaces.

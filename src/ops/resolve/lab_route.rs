@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use anyhow::Result;
 
-use crate::fault::{ResolvedPeer, in_place};
+use crate::fault::{ResolvedPeer, in_place, joined};
 use crate::inject::NetnsTarget;
 use crate::lab;
 use crate::linux::netlink::route::Way;
@@ -27,7 +27,7 @@ pub(super) fn note(target: &NetnsTarget, peers: &[ResolvedPeer]) -> Result<Optio
         }
     }
     let Some((_, lab)) = unreachable.first() else { return Ok(None) };
-    let names = unreachable.iter().map(|(label, _)| *label).collect::<Vec<_>>().join(", ");
+    let names = joined(unreachable.iter().map(|(label, _)| *label), ", ");
     Ok(Some(format!(
         "there is no route to {names} {}, so the fault does not affect the lab; inject it there, e.g. with --node \
          {lab}/agent",

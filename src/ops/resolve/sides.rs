@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 
 use crate::cluster::{Cluster, Node, Presence};
 use crate::error::{Missing, Usage, is_of};
-use crate::fault::{PeerSpec, Ports, Sides, is_single};
+use crate::fault::{PeerSpec, Ports, Sides, is_single, joined};
 
 /// Replaces each address, `HOST:PORT` or URL by the name of its node. Other text is unchanged.
 pub(super) fn with_node_names(cluster: &Cluster, sides: &Sides) -> Result<Sides> {
@@ -66,7 +66,7 @@ fn node_at(cluster: &Cluster, address: IpAddr, ports: Option<Ports>) -> Result<S
     let has_declared = cluster.nodes().iter().any(is_declared);
     let nodes = cluster.resolve(|node| !has_declared || is_declared(node))?;
     let mut found: Vec<_> = nodes.iter().filter(|one| has_declared || one.facts.has_address(&address)).collect();
-    let sharing = found.iter().map(|one| one.node.name.as_str()).collect::<Vec<_>>().join(", ");
+    let sharing = joined(found.iter().map(|one| &one.node.name), ", ");
     if let (Some(ports), 2..) = (ports, found.len()) {
         found.retain(|one| one.node.ports().into_iter().any(|port| ports.contains(port)));
     }

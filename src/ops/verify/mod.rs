@@ -202,11 +202,14 @@ fn verify_fault(
     from: &[NetnsTarget],
     request: &ProbeRequest,
 ) -> Result<FaultVerdict> {
-    let looks = Vec::new();
-    let differs = Vec::new();
-    let not_judged = Vec::new();
-    let notes = Vec::new();
-    let mut report = FaultVerdict { status: status.clone(), looks, hits_of_look: None, differs, not_judged, notes };
+    let mut report = FaultVerdict {
+        status: status.clone(),
+        looks: Vec::new(),
+        hits_of_look: None,
+        differs: Vec::new(),
+        not_judged: Vec::new(),
+        notes: Vec::new(),
+    };
     let Some(definition) = fault.fault() else {
         report.not_judged.extend(fault.require_meta().err().map(|error| error.to_string()));
         return Ok(report);
@@ -290,7 +293,6 @@ fn plan_probes(fault: &Fault, request: &ProbeRequest) -> Result<(ProbeRequest, O
 /// Excludes probes that need a connection opened before the fault.
 fn expected(fault: &Fault) -> Result<(Expect, Vec<Probe>), &'static str> {
     let kind = fault.kind;
-    let direction = fault.direction;
     let proto = fault.proto;
     if fault.name.is_companion() {
         return Err("these rules affect only NATed connections; probe the Service's address from the client");
@@ -298,7 +300,7 @@ fn expected(fault: &Fault) -> Result<(Expect, Vec<Probe>), &'static str> {
     if fault.connections == Connections::Open {
         return Err("a probe cannot verify a fault on existing connections; check the packet counters");
     }
-    let expect = match (kind, direction) {
+    let expect = match (kind, fault.direction) {
         (Kind::Lossy(_), _) => return Err("a probe cannot verify a loss rate; check the packet counters"),
         (Kind::Slow(_), _) => return Err("a slow link has no fixed probe results"),
         (Kind::DeadHost, _) => Expect::DeadHost,

@@ -5,7 +5,7 @@ mod text;
 use serde_json::json;
 
 use super::{FORMAT, Rendered};
-use crate::fault::in_place;
+use crate::fault::{in_place, joined};
 use crate::ops::{self, FaultVerdict, ProbeRequest, VerifyReport};
 use crate::probe::Report;
 
@@ -36,11 +36,7 @@ pub(crate) fn render_verdicts(VerifyReport { faults, notes, .. }: &VerifyReport)
         document
     };
     let document = json!({ "format": FORMAT, "faults": faults.iter().map(document).collect::<Vec<_>>() });
-    Rendered {
-        code,
-        notes: notes.clone(),
-        ..Rendered::new(faults.iter().map(verdict_text).collect::<Vec<_>>().join("\n"), document)
-    }
+    Rendered { code, notes: notes.clone(), ..Rendered::new(joined(faults.iter().map(verdict_text), "\n"), document) }
 }
 
 fn verdict_text(verdict: &FaultVerdict) -> String {

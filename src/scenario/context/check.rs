@@ -198,10 +198,9 @@ impl Checker<'_> {
                 injection.replaces() || earlier.name.as_ref().is_some_and(|name| names.contains(name));
         }
         if let (StepRequest::Partition(request), None) = (injection, planned.step.lasts) {
-            let step = planned.id.clone();
             let name = names.first().cloned();
             let may_have_ended = request.lifetime != Lifetime::Held;
-            self.partitions.push(EarlierPartition { step, name, groups, may_have_ended });
+            self.partitions.push(EarlierPartition { step: planned.id.clone(), name, groups, may_have_ended });
         }
         self.faults.extend(names);
     }

@@ -93,7 +93,6 @@ pub(in crate::scenario) fn unmet(
     snapshot: &Snapshot,
     steady: &mut Steady,
 ) -> Vec<String> {
-    let from = test.from.as_deref();
     let mut unmet = Vec::new();
     for (claim, names) in &test.claims {
         let names = subjects(*claim, names, cluster, |member| snapshot.is_voter(&member.name));
@@ -102,7 +101,7 @@ pub(in crate::scenario) fn unmet(
             Claim::Leader | Claim::NotLeader => {
                 unmet.extend(judge_leader(*claim == Claim::Leader, &names, cluster, snapshot));
             }
-            _ => unmet.extend(names.iter().filter_map(|name| match snapshot.view(name, from) {
+            _ => unmet.extend(names.iter().filter_map(|name| match snapshot.view(name, test.from.as_deref()) {
                 Some(view) => judge(*claim, view),
                 None => Some(format!("no health check result for node {name}")),
             })),

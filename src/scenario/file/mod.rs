@@ -190,7 +190,7 @@ impl ReadyCheck {
 }
 
 /// A command for `sh -c`.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, expecting = "a table, such as { command = \"true\" }")]
 pub(crate) struct Run {
     pub(crate) command: String,
@@ -221,10 +221,7 @@ impl Run {
 
     /// A command with the default settings, which must exit with 0.
     pub(super) fn new(command: String) -> Self {
-        let within = None;
-        let background = false;
-        let is_shown = false;
-        Self { command, node: None, exit: None, any_exit: false, output: None, background, is_shown, within }
+        Self { command, ..Self::default() }
     }
 }
 

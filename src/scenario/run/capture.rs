@@ -16,7 +16,7 @@ use crate::linux::process::child::poll_until;
 use crate::linux::process::output::{contains, last_line};
 use crate::linux::process::rights::Rights;
 use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool};
-use crate::record::{Event, Record};
+use crate::record::Record;
 use crate::scenario::context::ScenarioContext;
 
 /// How long tcpdump may take to start capturing.
@@ -92,7 +92,7 @@ impl Logs {
                 }
                 Err(error) => {
                     let text = format!("cannot copy the log of node {}: {}: {error:#}", node.name, path.display());
-                    record.add(Event::Note { text });
+                    record.note(text);
                 }
             }
         }

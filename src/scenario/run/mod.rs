@@ -76,7 +76,7 @@ fn header(context: &ScenarioContext) -> Header {
 
 /// Heals all faults on the nodes and repairs a lab, since an earlier run may have left them broken.
 fn clean_up_before(context: &ScenarioContext, record: &Record) -> Result<()> {
-    let note = |text: &str| record.add(Event::Note { text: format!("before the run: {text}") });
+    let note = |text: &str| record.note(format!("before the run: {text}"));
     let cluster = &context.cluster;
     let remote = cluster.nodes().iter().filter(|node| node.via().is_some() && cluster.require_present(node).is_ok());
     let remote = remote.cloned().collect();
@@ -103,7 +103,7 @@ fn note_skipped_faults(context: &ScenarioContext, record: &Record) {
     let planned = faults.clone().count();
     let injected = faults.filter(|fault| disruptive.contains(&fault.id)).count();
     if injected < planned {
-        record.add(Event::Note { text: format!("the storm injected {injected} of {planned} planned faults") });
+        record.note(format!("the storm injected {injected} of {planned} planned faults"));
     }
 }
 

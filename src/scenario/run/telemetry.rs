@@ -31,9 +31,8 @@ impl<'a> Watch<'a> {
         record: &'a Record,
         cancel: &'a CancelToken,
     ) -> Result<Self> {
-        let last_poll = Instant::now();
-        let members = HashMap::new();
-        let mut watch = Self { context, config, record, cancel, last_poll, members, leader: None };
+        let mut watch =
+            Self { context, config, record, cancel, last_poll: Instant::now(), members: HashMap::new(), leader: None };
         watch.poll()?;
         Ok(watch)
     }

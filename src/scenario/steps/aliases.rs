@@ -6,7 +6,6 @@ use anyhow::{Result, bail, ensure};
 
 use crate::cleanup::verb::Verb;
 use crate::cluster::{Aliases, Evidence, Role};
-use crate::record::Event;
 use crate::scenario::context::aliases::reject_tautology;
 use crate::scenario::context::sides::{learn_votes, members_on, not_one_partition};
 use crate::scenario::file::Action;
@@ -39,9 +38,7 @@ impl Resolver {
         let context = runner.context;
         let found = context.find_aliases(action)?;
         for host in &found.hosts {
-            runner.record.add(Event::Note {
-                text: format!("{} resolves as a host name, so it is not treated as a role", host.name()),
-            });
+            runner.record.note(format!("{} resolves as a host name, so it is not treated as a role", host.name()));
         }
         self.forget_undone(runner);
         let is_kept = !self.kept_by.is_empty() && found.aliases.contains(&Alias::FOLLOWERS);
@@ -76,7 +73,7 @@ impl Resolver {
             partition = Some(step);
         }
         for (name, nodes) in aliases.iter() {
-            runner.record.add(Event::Note { text: format!("{name} = {}", nodes.join(", ")) });
+            runner.record.note(format!("{name} = {}", nodes.join(", ")));
         }
         self.keep_followers(runner, action, &aliases);
         Ok(Ok(Resolved { action: context.expand_aliases(action, &aliases)?, partition }))

@@ -162,7 +162,7 @@ impl Runner<'_> {
         let Errors { local, remote } = step_processes::end(&actions, &self.cancel.second());
         // The scenario may have switched a remote node off, so an unreachable node does not fail the run.
         for error in remote {
-            self.record.add(Event::Note { text: format!("{error:#}") });
+            self.record.note(format!("{error:#}"));
         }
         actions.iter().try_for_each(|action| self.guard.done(action))?;
         local.map_or(Ok(()), Err)

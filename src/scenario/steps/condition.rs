@@ -6,6 +6,7 @@ use anyhow::Result;
 
 use crate::cluster::{Evidence, ResolvedNode};
 use crate::error::NotRunning;
+use crate::fault::joined;
 use crate::fault::symptoms::observation::Observation;
 use crate::ops;
 use crate::record::Event;
@@ -112,7 +113,7 @@ impl Runner<'_> {
     /// Without `--expect`, any result passes.
     pub(in crate::scenario) fn probe(&self, probe: &Probe) -> Result<Verdict> {
         let (request, target) = self.context.prepare_probe(probe)?;
-        let peers = request.peers.iter().map(|peer| peer.text.as_str()).collect::<Vec<_>>().join(", ");
+        let peers = joined(request.peers.iter().map(|peer| &peer.text), ", ");
         let from = target.label.clone();
         let start = Instant::now();
         let report = self.cancel.run(move || ops::probe_once(&target, &request, || None))??;

@@ -159,7 +159,7 @@ impl<'a> Steps<'a> {
             Ok(Hold::UndoneLater)
         } else if self.is_obsolete(step) {
             self.storm.add_miss(Miss::CommandExitedDuring);
-            self.runner.record.add(Event::Note { text: "COMMAND has exited, so this fault ends early".into() });
+            self.runner.record.note("COMMAND has exited, so this fault ends early".into());
             Ok(Hold::CutShort)
         } else {
             Ok(Hold::Complete)
@@ -181,7 +181,7 @@ impl<'a> Steps<'a> {
             Err(Failure::Error(error))
                 if step.while_running && is_of::<NotRunning>(&error) && self.has_no_members() =>
             {
-                record.add(Event::Note { text: format!("skipped: {error:#}") });
+                record.note(format!("skipped: {error:#}"));
                 self.storm.add_miss(Miss::ServiceNotRunning);
                 Ok(())
             }
@@ -251,7 +251,7 @@ impl<'a> Steps<'a> {
                 self.runner.act_on_nodes(&nodes, *verb)?;
                 if *verb == Verb::Kill && nodes.iter().any(|node| self.runner.is_pod(node)) {
                     let text = "Kubernetes replaces a killed pod at once; use `stop` to keep it down".into();
-                    self.runner.record.add(Event::Note { text });
+                    self.runner.record.note(text);
                 }
                 let hold = self.hold(step)?;
                 if hold == Hold::Complete && step.is_storm_fault() {
@@ -311,7 +311,7 @@ impl<'a> Steps<'a> {
     fn heal(&self, names: &Names) -> Result<()> {
         let Runner { record, faults, .. } = self.runner;
         for name in names.0.iter().filter(|name| !names.is_all() && !faults.is_active(name)) {
-            record.add(Event::Note { text: format!("no active fault named {name}") });
+            record.note(format!("no active fault named {name}"));
         }
         faults.heal(|fault| names.is_all() || names.0.contains(&fault.name))
     }

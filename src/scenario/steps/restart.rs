@@ -6,7 +6,6 @@ use anyhow::Result;
 
 use crate::cleanup::verb::Verb;
 use crate::cluster::{Evidence, View};
-use crate::record::Event;
 use crate::recorded_run::Failure;
 use crate::scenario::context::claims::Steady;
 use crate::scenario::file::describe;
@@ -25,7 +24,7 @@ impl Runner<'_> {
         let start = Instant::now();
         match (self.restart_in_order(spec, &nodes), spec.deadlock) {
             (Err(Failure::Deadlock(reason)), true) => {
-                self.record.add(Event::Note { text: format!("as expected: {reason}") });
+                self.record.note(format!("as expected: {reason}"));
                 // Also show the wait in the timeline, since the deadlock is the point of such a scenario.
                 self.record_expectation(
                     format!("deadlock: no node {}", describe::ready(&spec.ready)),
@@ -61,7 +60,7 @@ impl Runner<'_> {
         let down =
             if nodes.iter().all(|node| self.is_pod(node)) { nodes.to_vec() } else { self.down_after_exit(nodes)? };
         for node in nodes.iter().filter(|node| !down.contains(node)) {
-            self.record.add(Event::Note { text: format!("{node} is already running") });
+            self.record.note(format!("{node} is already running"));
         }
         self.act_on_nodes(&down, Verb::Start)
     }

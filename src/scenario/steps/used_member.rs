@@ -12,11 +12,11 @@ use anyhow::{Result, bail, ensure};
 
 use super::POLL_INTERVAL;
 use crate::cluster::{Node, ResolvedNode};
+use crate::fault::joined;
 use crate::id::{Inode, ProcessId};
 use crate::linux::netns::NetNs;
 use crate::linux::process::table::ProcessTable;
 use crate::linux::snapshot::Snapshot;
-use crate::record::Event;
 use crate::scenario::state::Runner;
 
 /// Maximum time to wait for the command's first connection to a member.
@@ -65,7 +65,7 @@ impl Runner<'_> {
 
         let traffic = traffic_by_member(&before, &after);
         let member = choose(&traffic)?;
-        self.record.add(Event::Note { text: format!("{name:?} uses {member} ({})", describe(&traffic)) });
+        self.record.note(format!("{name:?} uses {member} ({})", describe(&traffic)));
         Ok(member.to_owned())
     }
 }
@@ -158,8 +158,8 @@ fn choose<'a>(traffic: &BTreeMap<&'a str, Traffic>) -> Result<&'a str> {
 }
 
 fn describe(traffic: &BTreeMap<&str, Traffic>) -> String {
-    let counts: Vec<_> = traffic.iter().map(|(member, traffic)| format!("{} from {member}", traffic.bytes)).collect();
-    format!("bytes received in {} s: {}", MEASURE_TIME.as_secs(), counts.join(", "))
+    let counts = joined(traffic.iter().map(|(member, traffic)| format!("{} from {member}", traffic.bytes)), ", ");
+    format!("bytes received in {} s: {counts}", MEASURE_TIME.as_secs())
 }
 
 #[cfg(test)]

@@ -188,7 +188,7 @@ fn random_action(
 fn fault_on(victim: &Node, kind: Kind) -> Result<FaultStep, String> {
     let name = &victim.name;
     let host = PeerSpec::named(name, None);
-    let at_port = |port: u16| PeerSpec::named(name, Some(Ports { first: port, last: port }));
+    let at_port = |port: u16| PeerSpec::named(name, Some(Ports::single(port)));
     // Ports that the user did not set are looked up when the fault is injected.
     let names_ports = kind.needs_port() && (!victim.has_detectable_ports() || victim.ports().is_empty());
     let peers = if names_ports { victim.ports().into_iter().map(at_port).collect() } else { vec![host] };

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::details::{indented, sections};
 use crate::drill::Limits;
+use crate::fault::joined;
 use crate::record::{EtcdRound, RoundReport, RoundResult, line};
 use crate::render::table;
 
@@ -96,7 +97,7 @@ fn idle_advice(rounds: &[&RoundReport]) -> Option<String> {
     if members.is_empty() {
         return None;
     }
-    let members = members.into_iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+    let members = joined(members, ", ");
     let advice = "if one of them is a watch, make --request write to its key".into();
     Some(format!("not tested: idle connections to {}\n{}", line(&members), indented(vec![advice])))
 }

@@ -25,7 +25,7 @@ use crate::error::Usage;
 use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::sudo_user;
 use crate::ops::{self, Credentials, TargetSelector};
-use crate::record::{self, Event, Owner, Record, RunResult, Stamped};
+use crate::record::{self, Event, Record, RunResult, Stamped};
 use crate::session::sudo;
 
 pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -> Result<ExitCode> {
@@ -77,8 +77,7 @@ fn run_and_report(
     cancel: &CancelToken,
     json: bool,
 ) -> Result<ExitCode> {
-    let owner = sudo_user()?.map(|user| Owner { user: user.uid, group: user.gid });
-    let record = Record::open(args.out.as_deref(), owner, progress())?;
+    let record = Record::open(args.out.as_deref(), sudo_user()?, progress())?;
     let ended = drill::run(setup, &record, cancel)?;
     let written = record.finish();
 

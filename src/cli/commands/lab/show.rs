@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::cluster::{Live, Snapshot, View};
+use crate::fault::joined;
 use crate::id::ProcessId;
 use crate::lab::{self, EtcdBinary, EtcdStatus, Node, NodeStatus, Removed};
 use crate::render::{FORMAT, Rendered, table};
@@ -157,5 +158,5 @@ fn health((answer, why): (&str, Option<&str>)) -> String {
 }
 
 fn addresses(addresses: &[IpAddr]) -> String {
-    addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+    joined(addresses, " ")
 }

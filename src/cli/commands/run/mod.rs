@@ -26,7 +26,7 @@ use crate::linux::process::privilege::{Privilege, sudo_user};
 use crate::linux::process::signals::{Signals, is_terminating};
 use crate::linux::thread::start;
 use crate::mask::mask;
-use crate::record::{Event, FORMAT, Owner, Record, RunResult, Stamped};
+use crate::record::{Event, FORMAT, Record, RunResult, Stamped};
 use crate::recorded_run::{DryRun, Ended};
 use crate::render;
 use crate::scenario::{self, ScenarioContext, Storm};
@@ -44,9 +44,8 @@ pub(in crate::cli) fn run(selection: &Selection, args: &RunArgs, json: bool) -> 
 pub(in crate::cli) fn storm(selection: &Selection, args: &StormArgs, json: bool) -> Result<ExitCode> {
     let command = Some(shell_command(&args.command)?).filter(|command| !command.is_empty());
     let StormArgs { every, lasts, quiet_end, require_hits, .. } = *args;
-    let node = args.node.clone();
-    let kinds = args.kinds.clone();
-    let storm = Storm { command, node, kinds, every, lasts, quiet_end, require_hits };
+    let storm =
+        Storm { command, node: args.node.clone(), kinds: args.kinds.clone(), every, lasts, quiet_end, require_hits };
     run_plan(selection, Path::new("storm"), Some(&storm), &args.play, json)
 }
 
@@ -113,8 +112,7 @@ fn run_plan(
     }
     // With a COMMAND, stdout is reserved for its output.
     let has_command = storm.is_some_and(|storm| storm.command.is_some());
-    let owner = sudo_user()?.map(|user| Owner { user: user.uid, group: user.gid });
-    let record = Record::open(args.out.as_deref(), owner, progress::printer(&context, has_command, json))?;
+    let record = Record::open(args.out.as_deref(), sudo_user()?, progress::printer(&context, has_command, json))?;
     let ended = scenario::run(&context, &record, args.pcap, &cancel_on_signals()?)?;
     let written = record.finish();
     let events = record.events();

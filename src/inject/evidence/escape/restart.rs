@@ -4,7 +4,7 @@
 use super::Finding;
 use super::view::{FaultView, LocalView, Nodes};
 use crate::error::NotRunning;
-use crate::fault::{IMPLIED, MatchedCgroups, ProgramScope, ResolvedPeer, ResolvedScope};
+use crate::fault::{MatchedCgroups, ProgramScope, ResolvedPeer, ResolvedScope};
 use crate::id::ProcessId;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd};
 use crate::inject::netns::processes;
@@ -101,7 +101,7 @@ fn restarted_processes_in(part: &LocalView) -> Vec<Finding> {
 
     let mut findings = Vec::new();
     for member in members {
-        let peers: Vec<_> = member.serves.iter().map(|at| processes::target(at.ip(), at.port(), IMPLIED)).collect();
+        let peers: Vec<_> = member.serves.iter().copied().map(processes::implied).collect();
         if find_unmatched_process(ns, &peers, &cgroups).is_some() {
             findings.push(restarted(format!("node {} restarted in a new cgroup", member.name)));
         }

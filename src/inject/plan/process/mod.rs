@@ -25,8 +25,8 @@ use self::nearby::Surroundings;
 use self::traffic::Traffic;
 use super::Namespace;
 use crate::fault::{
-    Fault, FaultRequest, Kind, NetnsFacts, Note, Ports, ProgramSockets, Proto, ResolvedPeer, SocketOwner,
-    list_peer_names, named, short_list,
+    Fault, FaultRequest, Kind, NetnsFacts, Note, Ports, ProgramSockets, Proto, ResolvedPeer, SocketOwner, has_endpoint,
+    joined, list_peer_names, named, short_list,
 };
 use crate::inject::netns::processes::{self, Listener, Processes, implied};
 use crate::inject::read::nftables::Nftables;
@@ -299,7 +299,7 @@ fn include_open_connections(snapshot: &Snapshot, processes: &Processes, fault: &
     }
     let known: BTreeSet<_> = fault.peers.iter().filter(|peer| !peer.is_named()).cloned().collect();
     for Socket { local, inode, .. } in snapshot.connections()? {
-        let is_served = || processes.serve.iter().any(|served| served.names(local.ip(), local.port()));
+        let is_served = || has_endpoint(&processes.serve, *local);
         if processes.sockets.contains(inode) && !is_served() && !known.contains(&implied(*local)) {
             fault.peers.push(implied(*local));
         }
@@ -352,7 +352,7 @@ pub(crate) fn unaffected_connections(snapshot: &Snapshot, fault: &Fault) -> Resu
     if ports.is_empty() {
         return Ok(None);
     }
-    let ports = ports.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let ports = joined(&ports, ",");
     Ok(Some(Note::gap(format!(
         "the peer is still connected to local port {ports}; if the target process opened that connection, add \
          --connects-to {ports}"

@@ -6,9 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::Result;
 
 use super::traffic::is_internal;
-use crate::fault::{NetnsFacts, Ports, ResolvedPeer, is_single};
+use crate::fault::partition::shares::is_link_local;
+use crate::fault::{NetnsFacts, Ports, ResolvedPeer, has_endpoint, is_single};
 use crate::inject::netns::processes::{self, Listener, Processes};
-use crate::linux::netlink::route::is_link_local;
 use crate::linux::netlink::sockets::{Ends, Protocol, Socket, TcpState};
 use crate::linux::snapshot::{Located, Snapshot, WantedPeer};
 
@@ -93,7 +93,7 @@ impl<'a> Surroundings<'a> {
     /// To keep the common case fast, this omits the peers whose outgoing connections cannot matter.
     fn worth_locating(&self, peers: &[ResolvedPeer]) -> Result<Vec<WantedPeer>> {
         let connections = self.connections_by_address()?;
-        let is_named = |at: &SocketAddr| peers.iter().any(|peer| peer.names(at.ip(), at.port()));
+        let is_named = |at: &SocketAddr| has_endpoint(peers, *at);
         let mut wanted = BTreeMap::new();
         for peer in peers.iter().filter(|peer| is_single(&peer.net)) {
             let known = connections.get(&peer.net.addr()).map(Vec::as_slice).unwrap_or_default();
@@ -135,7 +135,7 @@ impl<'a> Surroundings<'a> {
                 servers.extend(public_listeners(&other, |port| host.is_named(port)).unwrap_or_default());
             }
         }
-        let is_own = |at: &SocketAddr| host.processes.serve.iter().any(|own| own.names(at.ip(), at.port()));
+        let is_own = |at: &SocketAddr| has_endpoint(&host.processes.serve, *at);
         servers.retain(|at| host.is_named(at.port()) && !is_own(at));
         Ok(servers)
     }

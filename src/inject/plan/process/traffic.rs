@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::fault::Fault;
+use crate::fault::{Fault, has_endpoint};
 use crate::inject::netns::processes::Processes;
 use crate::linux::netlink::sockets::Socket;
 
@@ -30,7 +30,7 @@ impl Traffic {
                 traffic.others.push(socket);
             } else if listening.contains(&socket.local.port()) {
                 traffic.accepted.push(socket);
-            } else if !processes.serve.iter().any(|at| at.names(socket.remote.ip(), socket.remote.port())) {
+            } else if !has_endpoint(&processes.serve, socket.remote) {
                 traffic.opened.push(socket);
             }
         }

@@ -45,7 +45,7 @@ const IFA_ADDRESS: u16 = 1;
 const IFA_LOCAL: u16 = 2;
 
 /// An interface of a namespace.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts that the kernel states, not a state machine")]
 pub struct Interface {
     /// Its index in its namespace.
@@ -133,11 +133,6 @@ pub struct NextHop {
     pub device: u32,
     /// The gateway's address.
     pub ip: IpAddr,
-}
-
-/// Whether it is an IPv6 link-local address.
-pub fn is_link_local(address: &IpAddr) -> bool {
-    matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
 }
 
 fn next_hop(device: u32, attributes: &[RouteAttribute]) -> Option<NextHop> {
@@ -251,19 +246,10 @@ fn interface(message: &[u8]) -> Option<Interface> {
     let flags = u32_at(message, HEADER + 8)?.cast_signed();
     let mut interface = Interface {
         index: u32_at(message, HEADER + 4)?,
-        name: String::new(),
         loopback: flags & libc::IFF_LOOPBACK != 0,
         ethernet: u16_at(message, HEADER + 2)? == libc::ARPHRD_ETHER,
-        is_dummy: false,
-        master_is_bridge: false,
-        master: None,
-        sends_for_master: false,
         up: flags & libc::IFF_UP != 0,
-        has_xdp: false,
-        far_index: None,
-        far_netns: None,
-        mac: None,
-        sent_frames: None,
+        ..Interface::default()
     };
     let mut has_queue = true;
     for (kind, value) in attributes(message.get(HEADER + LINK..)?) {

@@ -9,6 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use super::Partition;
 use crate::fault::macs::{Mac, MacAddresses};
 use crate::fault::peer::{ResolvedPeer, has_host};
+use crate::fault::text::list::joined;
 
 /// What the planner knows about a node.
 #[derive(Debug, Clone, Default)]
@@ -120,8 +121,8 @@ impl NodeFacts {
     fn verify_declared(&self) -> Result<(), String> {
         let wrong = self.declared.iter().find(|address| is_routable(address) && !self.has_address(address));
         let (Some(wrong), Some(file), Some(_)) = (wrong, &self.declared_in, &self.namespace) else { return Ok(()) };
-        let actual: Vec<_> = self.detected().iter().map(ToString::to_string).collect();
-        let actual = if actual.is_empty() { "none".to_owned() } else { actual.join(", ") };
+        let actual = self.detected();
+        let actual = if actual.is_empty() { "none".to_owned() } else { joined(actual, ", ") };
         Err(format!("{file}: node {} does not have the address {wrong}; its addresses: {actual}", self.name))
     }
 

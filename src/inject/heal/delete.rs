@@ -46,7 +46,7 @@ impl Selection<'_> {
     /// The base chains of the selected faults, and possibly other chains.
     fn chains(&self, nft: &Nft) -> Result<Vec<ChainInfo>> {
         let Self::Planned(plan) = self else {
-            return Ok(nft.dump(&request_chains())?.iter().filter_map(|message| parse_chain(message)).collect());
+            return nft.list(&request_chains(), parse_chain);
         };
 
         let mut found = Vec::new();

@@ -5,7 +5,8 @@ use ipnet::IpNet;
 use super::routes::Routes;
 use crate::fault::partition::shares::is_routable;
 use crate::fault::{
-    BridgeReject, Fault, FaultRequest, Feature, Host, Kind, Loss, LossScope, Members, NetnsFacts, Note, Shape, in_place,
+    BridgeReject, Fault, FaultRequest, Feature, Host, Kind, Loss, LossScope, Members, NetnsFacts, Note, Shape,
+    in_place, joined,
 };
 use crate::inject::read::active::ActiveFault;
 
@@ -78,13 +79,13 @@ pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, routes: &Ro
         ));
     }
     if ((fault.direction.to() && fault.scope.is_none()) || is_slow) && !facts.unnamed.is_empty() {
-        let names: Vec<_> = facts.unnamed.iter().map(|device| device.name.as_str()).collect();
+        let names = joined(facts.unnamed.iter().map(|device| &device.name), ", ");
         let effect = if is_slow {
             "their traffic is not slowed"
         } else {
             "uncached neighbours on them fail with ETIMEDOUT instead of EHOSTUNREACH"
         };
-        notes.push(Note::gap(format!("nft cannot express these device names: {}; {effect}", names.join(", "))));
+        notes.push(Note::gap(format!("nft cannot express these device names: {names}; {effect}")));
     }
     match fault.kind {
         Kind::Slow(Shape { rate: Some(_), .. }) if fault.peers.iter().any(|peer| peer.net.addr().is_loopback()) => {

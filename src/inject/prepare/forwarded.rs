@@ -108,8 +108,9 @@ fn command(fault: &Fault, peers: &str, clients: &[IpNet]) -> String {
     if let Lifetime::Lease(lease) = fault.lifetime {
         options.push(("for", format!("{}ms", lease.as_millis())));
     }
-    let clients: Vec<_> = clients.iter().map(ToString::to_string).collect();
-    options.extend((!clients.is_empty()).then(|| ("with", clients.join(","))));
+    if !clients.is_empty() {
+        options.push(("with", joined(clients, ",")));
+    }
     let options: Vec<_> = options.iter().map(|(name, value)| format!(" --{name} {value}")).collect();
     // `unreachable` would spare the clients on the host.
     let kind = if let Kind::Unreachable(_) = kind { Kind::DeadHost } else { kind };

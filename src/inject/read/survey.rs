@@ -66,7 +66,7 @@ fn index_by_table(faults: &[ActiveFault]) -> HashMap<String, usize> {
 /// For each fault, the names of its sets, each with the first family that has the set.
 fn list_sets(nft: &Nft, fault_count: usize, known: &HashMap<String, usize>) -> Result<Vec<HashMap<String, Family>>> {
     let mut sets = vec![HashMap::new(); fault_count];
-    for set in nft.dump(&request_sets())?.iter().filter_map(|message| parse_set(message)) {
+    for set in nft.list(&request_sets(), parse_set)? {
         let Some(&index) = known.get(&set.table) else { continue };
         let Some(family) = family(set.family) else { continue };
         sets[index].entry(set.name).or_insert(family);
@@ -78,7 +78,7 @@ fn list_sets(nft: &Nft, fault_count: usize, known: &HashMap<String, usize>) -> R
 fn read_chains(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, usize>) -> Result<()> {
     let mut with_rules = vec![HashSet::new(); faults.len()];
     let mut healing = HashSet::new();
-    for chain in nft.dump(&request_chains())?.iter().filter_map(|message| parse_chain(message)) {
+    for chain in nft.list(&request_chains(), parse_chain)? {
         let Some(&index) = known.get(&chain.table) else { continue };
         if chain.uses > 0 {
             with_rules[index].insert(chain.family);

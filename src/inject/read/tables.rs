@@ -34,7 +34,7 @@ impl Tables {
     fn request(nft: &Nft, requests: impl IntoIterator<Item = Vec<u8>>) -> Result<Self> {
         let mut tables = Vec::new();
         for request in requests {
-            tables.extend(nft.dump(&request)?.iter().filter_map(|message| parse_table(message)));
+            tables.extend(nft.list(&request, parse_table)?);
         }
         find_owners(nft, &mut tables)?;
         Ok(Self(tables))
@@ -145,8 +145,7 @@ pub(in crate::inject) fn named_chains<'a>(
 
     let mut found = Vec::new();
     for name in names {
-        let reply = nft.dump(&request_chain(table.family, &table.name, name))?;
-        found.extend(reply.iter().filter_map(|message| parse_chain(message)));
+        found.extend(nft.list(&request_chain(table.family, &table.name, name), parse_chain)?);
     }
     Ok(found)
 }

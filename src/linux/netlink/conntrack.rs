@@ -18,6 +18,5 @@ pub(in crate::linux) fn established(ns: &NetNs) -> Result<Vec<TrackedConnection>
     if sysctl::get(ns, "netfilter/nf_conntrack_count")?.is_none_or(|count| count == "0") {
         return Ok(Vec::new());
     }
-    let listed = Nft::open(ns)?.dump(&request_connections()).unwrap_or_default();
-    Ok(listed.iter().filter_map(|message| parse_established(message)).collect())
+    Ok(Nft::open(ns)?.list(&request_connections(), parse_established).unwrap_or_default())
 }

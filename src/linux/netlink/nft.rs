@@ -264,4 +264,9 @@ impl Nft {
             Err(errno) => Err(errno).context("cannot read the nftables ruleset"),
         }
     }
+
+    /// Like [`dump`](Self::dump), but keeps only what `parse` returns for each message.
+    pub(crate) fn list<T>(&self, request: &[u8], parse: fn(&[u8]) -> Option<T>) -> Result<Vec<T>> {
+        Ok(self.dump(request)?.iter().filter_map(|message| parse(message)).collect())
+    }
 }

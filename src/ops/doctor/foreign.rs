@@ -31,8 +31,7 @@ const HOOKS: [(u8, &str, u32, &str); 12] = [
 /// Needs `CAP_NET_ADMIN`.
 pub(super) fn look(nft: &Nft) -> Result<Vec<Finding>> {
     let ours: Vec<_> = read(nft)?.iter().map(|fault| fault.name.table()).collect();
-    let chains = nft.dump(&request_chains())?;
-    let chains = chains.iter().filter_map(|message| parse_chain(message));
+    let chains = nft.list(&request_chains(), parse_chain)?.into_iter();
     let foreign = chains.filter(|chain| !ours.contains(&chain.table) && !chain.table.starts_with(OBSERVER_PREFIX));
     let mut findings: Vec<_> = foreign.filter_map(|chain| rival(&chain)).collect();
     if findings.is_empty() {
@@ -66,8 +65,7 @@ fn rival(chain: &ChainInfo) -> Option<Finding> {
 }
 
 fn flowtables(nft: &Nft) -> Result<Vec<Finding>> {
-    let found = nft.dump(&request_flowtables())?;
-    let found = found.iter().filter_map(|message| parse_flowtable(message));
+    let found = nft.list(&request_flowtables(), parse_flowtable)?.into_iter();
     let mut findings: Vec<_> = found
         .map(|flowtable| {
             let (by, costs) = if flowtable.hardware {

@@ -13,7 +13,7 @@ use super::stand_ins::{EarlierPartition, Prediction};
 use crate::cleanup::verb::Verb;
 use crate::cluster::{socket_addresses, suggest_nodes};
 use crate::error::{Missing, NotRunning, Usage, is_of};
-use crate::fault::{Host, Lifetime, Partition, Sides};
+use crate::fault::{Host, Lifetime, Partition, Sides, joined};
 use crate::inject::Sockets;
 use crate::ops::{NodeFailures, Planned};
 use crate::recorded_run::{DryRun, DryRunStep, Writes};
@@ -209,8 +209,7 @@ impl Checker<'_> {
         if self.faults.contains(name) {
             return Ok(());
         }
-        let known: Vec<_> = self.faults.iter().map(String::as_str).collect();
-        let known = if known.is_empty() { "none".into() } else { known.join(", ") };
+        let known = if self.faults.is_empty() { "none".into() } else { joined(&self.faults, ", ") };
         bail!(Usage(format!("unknown fault {name:?}; faults in earlier steps: {known}")))
     }
 

@@ -39,8 +39,7 @@ impl NatRules {
     pub fn read(ns: &NetNs, nft: &Nft, families: &[Family]) -> Result<Self> {
         let mut found = Self::default();
         for family in families {
-            let chains = nft.dump(&request_chains_in(*family))?;
-            let chains = chains.iter().filter_map(|message| parse_chain(message));
+            let chains = nft.list(&request_chains_in(*family), parse_chain)?.into_iter();
             let nat_chains = chains.filter(|chain| chain.hook.as_ref().is_some_and(|hook| hook.chain_type == "nat"));
             for table in nat_chains.map(|chain| chain.table).collect::<HashSet<_>>() {
                 found.has_tables = true;

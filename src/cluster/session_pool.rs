@@ -33,7 +33,7 @@ impl Sessions {
     fn close(&mut self) {
         self.idle.clear();
         self.hello = None;
-        self.generation = self.generation + 1;
+        self.generation += 1;
     }
 }
 

@@ -90,7 +90,7 @@ pub(crate) struct ResolvedRequest {
 }
 
 impl ResolvedRequest {
-    /// For a request that names no node.
+    /// For a request that names no node, or whose nodes the caller adds.
     pub(crate) fn without_nodes(request: FaultRequest) -> Self {
         let left_to_others = LeftToOtherTargets::default();
         Self { request, machines: BTreeSet::new(), names_processes: false, left_to_others }

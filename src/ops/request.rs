@@ -167,7 +167,6 @@ pub(crate) struct Injection {
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-#[expect(clippy::large_enum_variant, reason = "each injection has one")]
 pub(crate) enum Subject {
     Fault {
         request: FaultRequest,

@@ -18,7 +18,6 @@ use crate::render::{heal, probe, renew, status};
 
 #[derive(Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
-#[expect(clippy::large_enum_variant, reason = "a request is served at once and never stored")]
 pub(super) enum Operation {
     Inject(Inject),
     Partition(Partition),

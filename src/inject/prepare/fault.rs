@@ -72,7 +72,9 @@ pub(crate) fn plan_fault(
         if unmovable.is_empty() {
             return Ok(approved);
         }
-        unmovable.into_iter().for_each(|index| may_move[index] = false);
+        for index in unmovable {
+            may_move[index] = false;
+        }
     }
 }
 

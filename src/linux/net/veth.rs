@@ -69,7 +69,7 @@ impl<'a> Links<'a> {
             let next_hop = other.gateway_to(remote)?.unwrap_or(remote);
             let Some(next) = other.neighbours()?.iter().find(|neighbour| neighbour.ip == next_hop) else { continue };
             let Some(device) = devices.iter().find(|device| device.far_index == Some(next.device)) else { continue };
-            passing.push(connection.clone());
+            passing.push(*connection);
 
             let own_mac = far_addresses.get(&next.device).and_then(LinkAddr::addr);
             if let Some(bridge) = self.bridge_of(device)

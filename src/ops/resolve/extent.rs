@@ -6,15 +6,13 @@
 //! | shares its namespace with a node that declares other addresses | its addresses |
 //! | has any other layout | the devices that have its addresses |
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
 
 use anyhow::{Result, bail};
 
 use crate::cluster::{Cluster, Node, ResolvedNode};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, Host, Note, PeerSpec, Ports};
+use crate::fault::{FaultRequest, Host, Note, PeerSpec, Ports, ResolvedRequest};
 use crate::inject::connects_from_other_address;
 use crate::linux::snapshot::Snapshot;
 use crate::ops::targets::Targets;
@@ -22,28 +20,20 @@ use crate::ops::targets::Targets;
 /// Every local program uses these addresses.
 const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
-/// What the peers of a request stand for.
-#[derive(Default)]
-pub(super) struct Extent {
-    /// The nodes that stand for processes have their ports.
-    pub(super) peers: Arc<Vec<PeerSpec>>,
-    pub(super) names_processes: bool,
-    pub(super) machines: BTreeSet<String>,
-    /// Names the other nodes that fail too.
-    pub(super) notes: Vec<Note>,
-}
-
-pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &FaultRequest) -> Result<Extent> {
+/// Adds the ports of the nodes that stand for processes, and lists those that stand for machines. Returns notes on the
+/// other nodes that fail too.
+pub(super) fn resolve(cluster: &Cluster, targets: &Targets, extent: &mut ResolvedRequest) -> Result<Vec<Note>> {
+    let request = &mut extent.request;
     let is_whole_node =
         |peer: &PeerSpec| peer.ports.is_none() && peer.name().is_some_and(|name| cluster.has_name(name));
     if request.kind.needs_port() || !request.peers.iter().any(is_whole_node) {
-        return Ok(Extent { peers: Arc::clone(&request.peers), ..Extent::default() });
+        return Ok(Vec::new());
     }
     let named = cluster.expand_peers(&request.peers)?;
     let whole_nodes: Vec<_> = named.iter().filter_map(|peer| whole_node(cluster, peer)).collect();
     let resolved = cluster.resolve(|other| whole_nodes.iter().any(|node| may_share_namespace(node, other)))?;
 
-    let mut extent = Extent::default();
+    let mut notes = Vec::new();
     let mut peers = Vec::new();
     for peer in named.iter().cloned() {
         let Some(node) = whole_node(cluster, &peer) else {
@@ -64,10 +54,11 @@ pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &FaultReque
         if layout.is_machine() {
             extent.machines.insert(node.name.clone());
         }
-        extent.notes.extend(layout.bystander_note(&whole_nodes));
+        notes.extend(layout.bystander_note(&whole_nodes));
         peers.push(peer);
     }
-    Ok(Extent { peers: peers.into(), ..extent })
+    request.peers = peers.into();
+    Ok(notes)
 }
 
 /// `--with` matches addresses, so it selects a server on loopback only if that has its own address and connects from it.

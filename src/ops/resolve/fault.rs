@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::{extent, lab_route};
 use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, LeftToOtherTargets, Note, PeerSpec, ResolvedRequest};
+use crate::fault::{FaultRequest, Note, PeerSpec, ResolvedRequest};
 use crate::inject::{NetnsTarget, PlanOptions, Sockets, plan_fault};
 use crate::ops::nodes::context_of;
 use crate::ops::prepared::{Plans, Prepared};
@@ -33,14 +33,9 @@ pub(crate) fn prepare_fault(
     let remote_nodes = if let Targets::Remote(nodes) = &targets { &nodes[..] } else { &[] };
     let mut context = context_of(cluster);
     context.notes.extend(extent::check_with(cluster, &targets, request)?);
-    let extent = extent::resolve(cluster, &targets, request)?;
-    context.notes.extend(extent.notes);
-    let resolved = ResolvedRequest {
-        request: substitute_nodes(cluster, FaultRequest { peers: extent.peers, ..request.clone() }, remote_nodes)?,
-        machines: extent.machines,
-        names_processes: extent.names_processes,
-        left_to_others: LeftToOtherTargets::default(),
-    };
+    let mut resolved = ResolvedRequest::without_nodes(request.clone());
+    context.notes.extend(extent::resolve(cluster, &targets, &mut resolved)?);
+    resolved.request = substitute_nodes(cluster, resolved.request, remote_nodes)?;
 
     let plans = match targets {
         Targets::Remote(nodes) => Plans::Remote(remote::prepare_fault(&nodes, resolved)?),

@@ -114,7 +114,7 @@ impl Found {
         let entry = |name: String| {
             let mut pod = existing.iter().find(|pod| pod.metadata.name == name).unwrap_or(&set.spec.template).clone();
             pod.metadata.name = name;
-            pod.metadata.namespace = set.metadata.namespace.clone();
+            pod.metadata.namespace.clone_from(&set.metadata.namespace);
             Entry { pod, group: Some(set.metadata.name.clone()), stateful_set: Some(set.clone()) }
         };
         Ok(set.pod_names().into_iter().map(entry).collect())

@@ -16,7 +16,6 @@ mod judge;
 mod name;
 mod processes;
 mod read;
-mod recording;
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -83,9 +82,9 @@ impl WitnessSearch {
         companions: impl Iterator<Item = &'a FaultPlan>,
     ) -> Result<Recording> {
         let mut recording = Recording::default();
-        recording::add_tables(&mut recording, plan, nft)?;
+        read::add_tables(&mut recording, plan, nft)?;
         for companion in companions {
-            recording::add_tables(&mut recording, companion, &Nft::open(&companion.place.ns)?)?;
+            read::add_tables(&mut recording, companion, &Nft::open(&companion.place.ns)?)?;
         }
 
         if plan.fault.kind == Kind::Hush

@@ -1,6 +1,7 @@
 //! Reads the judge's input from the kernel. Whether something is a hit is decided only in `judge`.
 
 use std::collections::{BTreeSet, HashSet};
+use std::net::SocketAddr;
 
 use anyhow::Result;
 
@@ -9,10 +10,13 @@ use super::processes::find_processes;
 use crate::fault::{Fault, HitCheck, Kind, is_single};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
+use crate::inject::read::survey::elements;
 use crate::linux::namespaces;
+use crate::linux::netlink::nft::Nft;
 use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::{Snapshot, WantedPeer};
+use crate::nft::{Recorded, read_address};
 
 /// The sockets of the target and its linked peers.
 pub(super) fn sockets(surroundings: &Surroundings) -> Result<SocketTable> {
@@ -135,4 +139,39 @@ pub(super) fn end(plan: &FaultPlan, start: &AtStart, recording: &Recording) -> R
     let inodes = Observations { fault: &plan.fault, start, recording, end: &end }.relevant_inodes();
     end.processes = find_processes(surroundings.target.processes(), inodes, &plan.peer_pids);
     Ok(end)
+}
+
+/// Adds what the plan's tables have recorded. It is gone once they are deleted.
+pub(super) fn add_tables(recording: &mut Recording, plan: &FaultPlan, nft: &Nft) -> Result<()> {
+    for table in &plan.rules.tables {
+        for set in &table.sets {
+            let Some(event) = Recorded::of_set(set) else { continue };
+            for element in elements(nft, table.family, &table.name, set.name)? {
+                add_element(recording, event, &element.key);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn add_element(recording: &mut Recording, event: Recorded, key: &[u8]) {
+    match event {
+        Recorded::NewFlow => recording.new_flows.extend(parse_flow(key)),
+        Recorded::Data => recording.data.extend(parse_flow(key)),
+        Recorded::Close => recording.closes.extend(parse_flow(key)),
+        Recorded::BareAck => recording.bare_acks.extend(parse_flow(key)),
+        Recorded::NeighbourRequest => recording.neighbour_requests.extend(read_address(key)),
+        Recorded::HealthCheck => recording.health_checks.extend(read_address(key)),
+    }
+}
+
+fn parse_flow(key: &[u8]) -> Option<Flow> {
+    let (source, destination) = key.split_at(key.len() / 2);
+    Some(Flow { source: parse_end(source)?, destination: parse_end(destination)? })
+}
+
+/// The port is padded to four bytes.
+fn parse_end(bytes: &[u8]) -> Option<SocketAddr> {
+    let (address, [high, low, _, _]) = bytes.split_last_chunk()?;
+    Some(SocketAddr::new(read_address(address)?, u16::from_be_bytes([*high, *low])))
 }

@@ -15,7 +15,7 @@ fn hush() -> Case {
 
 #[test]
 fn a_refusal_or_reset_is_a_hit_unless_the_server_is_running() {
-    check([
+    check(vec![
         ("a stopped server", hush().stopped(Holder::Server, AT).new_flow(FROM_SERVER), "local"),
         ("a running server has forgotten a connection", hush().running(Holder::Server, AT).new_flow(FROM_SERVER), NONE),
         (
@@ -54,7 +54,7 @@ fn a_packet_belongs_to_the_server_at_its_source() {
     let localhost = "127.0.0.1:80,[::1]:80";
     let related = || hush().peer(implied("10.0.0.4:90".parse().unwrap()));
     let from_related = "10.0.0.4:90>10.0.0.1:40000";
-    check([
+    check(vec![
         ("the running one of two servers", two_servers().new_flow(FROM_SERVER), NONE),
         ("the stopped one", two_servers().new_flow("10.0.0.3:81>10.0.0.1:40000"), "local"),
         ("the running one of two ports", two_ports().new_flow(FROM_SERVER), NONE),
@@ -80,7 +80,7 @@ fn a_fin_is_a_hit_if_a_client_has_waited_for_it() {
     let stopped = || hush().stopped(Holder::Server, AT).close(FROM_SERVER);
     let closing = |unsent, ms_from_data_to_ack| Socket { unsent, ms_from_data_to_ack, ..orphan(Closing, server()) };
     let half_closed = [orphan(LastAck, server()), in_state(FinWait2, client())];
-    check([
+    check(vec![
         ("a stopped server", stopped().throughout(client()).before_heal(&[orphan(FinWait1, server())]), "client"),
         ("a running server", hush().running(Holder::Server, AT).throughout(client()).close(FROM_SERVER), NONE),
         ("the client has closed first", stopped().before_heal(&[orphan(LastAck, server())]), NONE),

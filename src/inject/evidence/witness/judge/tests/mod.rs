@@ -20,7 +20,7 @@ const HUNG: Kind = Kind::HungProcess(None);
 const NONE: &str = "";
 
 #[track_caller]
-fn check<const N: usize>(rows: [(&str, Case, &str); N]) {
+fn check(rows: Vec<(&str, Case, &str)>) {
     for (name, case, expected) in rows {
         assert_eq!(case.judge(), expected, "{name}");
     }
@@ -55,7 +55,7 @@ fn received(bytes: u64, socket: Socket) -> Socket {
 fn a_connect_or_a_datagram_is_a_hit() {
     let multicast = |from: &str| dead_host().new_flow(&format!("{from}:5000>239.1.1.1:5000"));
     let to_itself = || Case::new("10.0.0.2", Kind::DeadHost, "10.0.0.2");
-    check([
+    check(vec![
         ("an idle client", dead_host().throughout(client()), NONE),
         (
             "a client that waits for its connect",
@@ -136,7 +136,7 @@ fn data_is_a_hit_unless_it_may_be_older_than_the_fault() {
     let unacknowledged = Socket { unsent: 5, ..written(5, client()) };
     let owes_ack = Socket { ms_since_received: 49, ..received(5, client()) };
     let has_acknowledged = Socket { ms_since_received: 50, ..owes_ack };
-    check([
+    check(vec![
         ("a request", dead_host().throughout(client()).data(TO_SERVER), "client"),
         ("an event from the server", dead_host().throughout(client()).data(FROM_SERVER), "client"),
         ("a client that has exited", dead_host().before(client()).hits_are_optional().data(TO_SERVER), "local"),
@@ -186,7 +186,7 @@ fn a_connection_that_was_closed_before_the_fault_is_no_hit() {
     let linked = || on_server(Kind::DeadHost).with(|case| case.start.linked_addresses.extend([ip("10.0.0.1")]));
     let without_socket = |kind| on_client(kind).data(FROM_SERVER);
     let changed = |change: fn(&mut Case)| without_socket(Kind::DeadHost).with(change);
-    check([
+    check(vec![
         ("the client had closed", dead_host().before(orphan(FinWait1, client())).data(TO_SERVER), NONE),
         ("the server had closed", dead_host().throughout(in_state(CloseWait, client())).data(FROM_SERVER), NONE),
         ("both had closed", dead_host().throughout(in_state(LastAck, client())).close(TO_SERVER), NONE),
@@ -232,7 +232,7 @@ fn a_connection_that_was_closed_before_the_fault_is_no_hit() {
 #[test]
 fn an_ack_is_a_hit_only_for_data_that_was_sent_during_the_fault() {
     let from_peer = || dead_host().before(written(5, received(5, client())));
-    check([
+    check(vec![
         ("a keepalive", from_peer().after(written(5, received(5, client()))).bare_ack(TO_SERVER), NONE),
         ("a delayed ACK", from_peer().after(written(5, received(5, client()))).bare_ack(FROM_SERVER), NONE),
         (
@@ -263,7 +263,7 @@ fn a_close_is_a_hit_only_if_the_client_makes_or_notices_it() {
     let with_fin = |has_unread_fin, socket| Socket { has_unread_fin, ..in_state(CloseWait, socket) };
     let hidden = socket(Holder::Hidden, TO_SERVER);
     let health_check = socket(Holder::Client, "10.0.0.1:62500>10.0.0.2:80");
-    check([
+    check(vec![
         ("the server closes an idle connection", dead_host().throughout(client()).close(FROM_SERVER), NONE),
         ("the fault has sent FIN", on_client(DEAD_PROCESS).before(client()).after(with_fin(true, client())), "client?"),
         ("the fault has sent RST", on_client(DEAD_PROCESS).hits_are_optional().reset(client()), "client?"),
@@ -303,7 +303,7 @@ fn a_server_that_connects_to_itself_is_no_witness() {
         between(Holder::Client, Holder::Server).with(|case| case.start.server_sockets = inodes)
     };
     let scope = ResolvedScope { program: ProgramScope::Pid(ProcessId(2)), id: 1 };
-    check([
+    check(vec![
         ("one process", between(Holder::Server, Holder::Server), NONE),
         ("two processes of the server", with_server_sockets(&[client(), server()]), NONE),
         ("another program", with_server_sockets(&[server()]), "client"),
@@ -323,7 +323,7 @@ fn an_arp_request_is_a_hit_only_if_nothing_else_can_have_caused_it() {
     let with_timer = |timer, socket| Socket { timer: Some((timer, Duration::ZERO)), ..socket };
     let connecting = with_timer(TcpTimer::Retransmission, in_state(SynSent, client()));
     let asks = || dead_host().arp("10.0.0.1");
-    check([
+    check(vec![
         ("the first connect", asks(), "local"),
         ("the first connect of another machine", on_server(Kind::DeadHost).arp("10.0.0.1"), "10.0.0.1"),
         ("beside an idle connection", asks().throughout(client()), "local"),

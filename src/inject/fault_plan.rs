@@ -78,6 +78,12 @@ impl FaultPlan {
         std::iter::once(self).chain(self.companions.iter().map(|(plan, _)| plan))
     }
 
+    /// The scope's program and the moved servers.
+    pub(super) fn programs(&self) -> impl Iterator<Item = &Program> {
+        let servers = self.moved_servers.iter().flat_map(|moved| &moved.programs);
+        servers.chain(self.program.as_deref())
+    }
+
     /// Starts the delay line of a slow fault, and compiles the rules again for its device.
     pub(super) fn start_line(&mut self) -> Result<()> {
         let Kind::Slow(shape) = self.fault.kind else { return Ok(()) };

@@ -50,6 +50,7 @@ pub(crate) struct LocalFault {
 
 /// The fault in one namespace. A part without rules has only replaced other faults.
 pub(crate) struct LocalPart {
+    /// Declared before `nft`, so that its programs can still use that socket when they are dropped.
     pub(crate) plan: FaultPlan,
     pub(in crate::inject) nft: Arc<Nft>,
     pub(crate) replaced: Vec<ActiveFault>,
@@ -57,7 +58,7 @@ pub(crate) struct LocalPart {
     pub(crate) took: Duration,
     pub(crate) closed: Closed,
     /// The sum of [`Closed::forged_closes`], also over the phases of a flap.
-    pub(super) forged_closes: AtomicU64,
+    forged_closes: AtomicU64,
     /// The committed companions of the plan. Their closed connections count as this part's.
     pub(in crate::inject) companions: Vec<LocalPart>,
     /// Set for a held fault on a kernel without owner tables.
@@ -285,8 +286,10 @@ fn remove_parts(parts: &[&LocalPart], removal: &mut Removal) {
         };
         let early_ends = defect.into_iter().chain(part.lapse()).collect();
         removal.evidence.add(FaultEvidence { packets, early_ends, ..FaultEvidence::default() });
-        if let Some(error) = failed {
-            removal.errors.push(error.context(in_place(&part.plan.place.label)));
+        match failed {
+            Some(error) => removal.errors.push(error.context(in_place(&part.plan.place.label))),
+            // A failed heal may have left the socket unusable.
+            None => part.plan.programs().for_each(|program| program.share_socket(&part.nft)),
         }
     }
 }
@@ -302,6 +305,21 @@ impl LeakChecks for LocalFault {
 }
 
 impl LocalPart {
+    pub(super) fn new(plan: FaultPlan, nft: Arc<Nft>, replaced: Vec<ActiveFault>, took: Duration) -> Self {
+        Self {
+            plan,
+            nft,
+            replaced,
+            took,
+            closed: Closed::default(),
+            forged_closes: AtomicU64::default(),
+            companions: Vec::new(),
+            keepalive: None,
+            leaks: LeakWatch::default(),
+            witnesses: WitnessSearch::default(),
+        }
+    }
+
     fn find_leak(&self) -> Option<EarlyEnd> {
         self.leaks.check(&self.plan, || self.is_certainly_active())
     }
@@ -326,18 +344,7 @@ impl LocalPart {
             let inode = self.plan.place.ns.id()?.inode;
             let obsolete: Vec<_> = self.replaced.iter().map(|old| old.name.companion(inode)).collect();
             let replaced = companion::commit(&plan, &nft, &obsolete)?;
-            self.companions.push(Self {
-                plan,
-                nft,
-                replaced,
-                took: start.elapsed(),
-                closed: Closed::default(),
-                forged_closes: AtomicU64::default(),
-                companions: Vec::new(),
-                keepalive: None,
-                leaks: LeakWatch::default(),
-                witnesses: WitnessSearch::default(),
-            });
+            self.companions.push(Self::new(plan, nft, replaced, start.elapsed()));
         }
         Ok(())
     }

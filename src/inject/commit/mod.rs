@@ -11,18 +11,15 @@ pub(super) mod local_fault;
 pub(super) mod takeover;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::{Error, Result};
 
 use self::committer::{Committer, NetnsTransaction};
-use self::connections::Closed;
 use self::effect::CommittedRules;
 use self::local_fault::{LocalFault, LocalPart};
 use self::takeover::{Takeover, needs_takeover};
-use super::evidence::leak::LeakWatch;
-use super::evidence::witness::{BeforeCommit, WitnessSearch};
+use super::evidence::witness::BeforeCommit;
 use super::fault_plan::{FaultPlan, FaultPlans};
 use super::preflight::Approved;
 use super::preflight::fallback;
@@ -213,18 +210,7 @@ fn into_committed_rules(
         let took = transaction.took + committed.took;
         log::debug!("committed {} {} ({took:.1?})", plan.fault.name, in_place(&plan.place.label));
 
-        parts.push(LocalPart {
-            plan,
-            nft,
-            replaced,
-            took,
-            closed: Closed::default(),
-            forged_closes: AtomicU64::default(),
-            keepalive: None,
-            leaks: LeakWatch::default(),
-            witnesses: WitnessSearch::default(),
-            companions: Vec::new(),
-        });
+        parts.push(LocalPart::new(plan, nft, replaced, took));
         before_commit.push(reading);
         times.push(committed.at);
     }

@@ -6,7 +6,7 @@
 use anyhow::{Context, Result};
 
 use super::super::fault_plan::FaultPlan;
-use super::super::transaction::{RACE_TIMEOUT, restore, retry_on_race};
+use super::super::transaction::{RACE_TIMEOUT, delete_tables, restore, retry_on_race};
 use crate::fault::{Name, NetnsFacts, in_place};
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::facts;
@@ -60,7 +60,7 @@ fn swap(
             return Ok(old);
         }
         for fault in old.iter().chain(&expired) {
-            fault.families.iter().for_each(|family| batch.delete_table(*family, &fault.name.table()));
+            delete_tables(&mut batch, fault);
         }
         for rules in new {
             batch.add(rules);

@@ -51,5 +51,9 @@ pub(crate) fn detect(nft: &Nft) -> Result<KernelSupport> {
 
 /// For a planning decision that recompiling the rules could not revise. If detection fails, the commit reports why.
 pub(in crate::inject) fn offers(snapshot: &Snapshot, feature: Feature) -> bool {
+    // Closing a socket can wait for an RCU grace period, so none is opened for a known result.
+    if let Some(detected) = DETECTED.get() {
+        return detected.has(feature);
+    }
     snapshot.ns().and_then(Nft::open).and_then(|nft| detect(&nft)).map_or(true, |support| support.has(feature))
 }

@@ -1,14 +1,16 @@
 //! The cgroups that together contain a scope's processes.
 
 use std::collections::BTreeMap;
+use std::sync::{OnceLock, Weak};
 
 use anyhow::{Context, Result};
 
 use super::identity::cgroup_name;
-use super::sweep::sweep;
+use super::sweep::sweep_with_socket;
 use crate::error::Missing;
 use crate::fault::{ControlGroup, ResolvedScope};
 use crate::id::ProcessId;
+use crate::linux::netlink::nft::Nft;
 use crate::linux::process::Stat;
 use crate::linux::process::caller::check_may_change;
 use crate::linux::process::cgroup::scope::LockedCgroup;
@@ -25,16 +27,18 @@ pub(super) struct ScopeCgroups {
     name: Option<String>,
     /// Each with its lock, once it has been created.
     cgroups: BTreeMap<Cgroup, Option<LockedCgroup>>,
+    /// The socket of the fault, for [`sweep_with_socket`]. Weak, because its tables exist until it closes.
+    pub(super) socket: OnceLock<Weak<Nft>>,
 }
 
 impl ScopeCgroups {
     pub(super) fn existing(root: Cgroup, cgroup: Cgroup) -> Self {
-        Self { root, name: None, cgroups: [(cgroup, None)].into() }
+        Self { root, name: None, cgroups: [(cgroup, None)].into(), socket: OnceLock::new() }
     }
 
     /// Plans a cgroup beneath that of the process.
     pub(super) fn beneath(root: Cgroup, pid: ProcessId, scope: &ResolvedScope) -> Result<Self> {
-        let mut planned = Self { root, name: cgroup_name(scope), cgroups: BTreeMap::new() };
+        let mut planned = Self { root, name: cgroup_name(scope), cgroups: BTreeMap::new(), socket: OnceLock::new() };
         planned.cgroups.insert(planned.cgroup_for(pid)?, None);
         Ok(planned)
     }
@@ -91,7 +95,7 @@ impl Drop for ScopeCgroups {
         let had_locks = self.cgroups.values().any(Option::is_some);
         self.cgroups.clear();
         if had_locks {
-            sweep();
+            sweep_with_socket(self.socket.get().and_then(Weak::upgrade).as_deref());
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs;
+use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 
@@ -13,6 +14,7 @@ use crate::error::{Missing, Usage};
 use crate::fault::{Note, ProgramScope, ProgramSockets, ResolvedScope, in_place};
 use crate::id::{Inode, ProcessId};
 use crate::inject::netns::target::NetnsTarget;
+use crate::linux::netlink::nft::Nft;
 use crate::linux::netns::NetNs;
 use crate::linux::process::caller::{check_may_change, may_change};
 use crate::linux::process::cgroup::{self, Cgroup};
@@ -87,6 +89,8 @@ impl Program {
     pub(super) fn of_server(pid: ProcessId) -> Result<Self> {
         let mut program = Self::find(&ProgramScope::Pid(pid))?;
         program.cgroups.create()?;
+        // Moving the server first saves a second scan of /proc if it has no descendants.
+        program.add(pid)?;
         program.add_all(pid, || cgroup::with_descendants_inside(&ProcessTable::default(), &[pid]))?;
         Ok(program)
     }
@@ -101,6 +105,11 @@ impl Program {
     /// Creates and removes an empty cgroup beneath this process's own.
     pub(crate) fn check_support() -> Result<()> {
         Self::find(&ProgramScope::Command(ProcessId::own()))?.cgroups.create()
+    }
+
+    /// Lets the sweep on drop read through `socket`, if that is still open. Only the first call has an effect.
+    pub(in crate::inject) fn share_socket(&self, socket: &Arc<Nft>) {
+        self.cgroups.socket.get_or_init(|| Arc::downgrade(socket));
     }
 
     /// Adds a process to the program. Its later descendants inherit its cgroup.

@@ -15,7 +15,7 @@ use crate::linux::process::caller::check_may_change;
 /// Dropping it puts the processes back, unless a fault still needs their cgroups.
 #[derive(Default)]
 pub(in crate::inject) struct MovedServers {
-    programs: Vec<Program>,
+    pub(in crate::inject) programs: Vec<Program>,
 }
 
 impl MovedServers {

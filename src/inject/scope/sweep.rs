@@ -2,24 +2,33 @@
 
 use std::time::Instant;
 
+use anyhow::Result;
+
 use super::identity::cgroup_name;
 use crate::inject::netns::target::everywhere;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::{READ_TIMEOUT, Survey, complete};
 use crate::inject::read::tables::outline;
+use crate::linux::netlink::nft::Nft;
 use crate::linux::process::cgroup::Cgroup;
 use crate::linux::process::cgroup::scope::{LockedCgroup, is_scope};
 
 /// Puts processes back and removes their cgroups. A cgroup stays while a holder has locked it, or while it has
 /// processes and a fault without a holder refers to it. A failure leaves it to the next sweep.
 pub(crate) fn sweep() {
+    sweep_with_socket(None);
+}
+
+/// Like [`sweep`], but opens no second socket in the namespace of `socket`. Right after a heal, closing that would wait
+/// for an RCU grace period.
+pub(super) fn sweep_with_socket(socket: Option<&Nft>) {
     let cgroups = Cgroup::root().map(|root| root.descendants()).unwrap_or_default();
     let mut faults = Vec::new();
     for locked in cgroups.iter().filter(|cgroup| is_scope(cgroup)).filter_map(LockedCgroup::try_lock_exclusive) {
         if !locked.cgroup.members().is_empty() {
             // Only a reading after the lock proves that no fault needs it, because a fault is committed under a lock.
             if !is_needed(&locked.cgroup, &faults) {
-                let Some(current) = faults_without_holder() else { continue };
+                let Ok(current) = faults_without_holder(socket) else { continue };
                 faults = current;
             }
             if is_needed(&locked.cgroup, &faults) {
@@ -37,10 +46,26 @@ fn is_needed(cgroup: &Cgroup, faults: &[ActiveFault]) -> bool {
     })
 }
 
-/// The faults that have neither a holder nor expired. `None` if a namespace could not be read.
-fn faults_without_holder() -> Option<Vec<ActiveFault>> {
-    let read =
-        |_: &_, nft: &_| complete(nft, outline(nft)?.into_iter().filter(|fault| fault.owner.is_none()).collect());
-    let found = Survey::by(&mut everywhere().ok()?, true, &|| Instant::now() + READ_TIMEOUT, &read).check().ok()?;
-    Some(found.into_iter().flat_map(|namespace| namespace.faults).filter(|fault| !fault.has_expired()).collect())
+/// The faults of all namespaces that have neither a holder nor expired.
+fn faults_without_holder(socket: Option<&Nft>) -> Result<Vec<ActiveFault>> {
+    let mut faults = Vec::new();
+    let mut socket_netns = None;
+    if let Some(socket) = socket {
+        faults = read_without_holder(socket)?;
+        socket_netns = Some(socket.namespace()?.id()?);
+    }
+
+    let mut others = everywhere()?.filter(|target| match (target, socket_netns) {
+        (Ok(target), Some(id)) => target.ns.id().ok() != Some(id),
+        _ => true,
+    });
+    let survey = Survey::by(&mut others, true, &|| Instant::now() + READ_TIMEOUT, &|_, nft| read_without_holder(nft));
+    faults.extend(survey.check()?.into_iter().flat_map(|namespace| namespace.faults));
+
+    faults.retain(|fault| !fault.has_expired());
+    Ok(faults)
+}
+
+fn read_without_holder(nft: &Nft) -> Result<Vec<ActiveFault>> {
+    complete(nft, outline(nft)?.into_iter().filter(|fault| fault.owner.is_none()).collect())
 }

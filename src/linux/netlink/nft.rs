@@ -165,9 +165,14 @@ impl Nft {
         Ok((self.port()?, u32::try_from(fstat(&self.socket.fd)?.st_ino)?))
     }
 
+    /// The socket's namespace. Needs `CAP_NET_ADMIN`.
+    pub(crate) fn namespace(&self) -> Result<NetNs> {
+        NetNs::of_socket(self.socket.fd.as_fd())
+    }
+
     /// Whether a socket with this [`socket_id`](Self::socket_id) is open in the same namespace.
     pub fn has_sibling(&self, (port, inode): (u32, u32)) -> Result<bool> {
-        Ok(netfilter_socket(&NetNs::of_socket(self.socket.fd.as_fd())?, port)? == Some(inode))
+        Ok(netfilter_socket(&self.namespace()?, port)? == Some(inode))
     }
 
     /// Commits a transaction atomically.

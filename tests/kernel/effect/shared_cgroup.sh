@@ -145,6 +145,18 @@ test_a_fault_without_a_holder_keeps_its_cgroup_until_it_is_healed() {
 }
 
 # tier: slow
+test_a_held_fault_leaves_the_cgroup_to_a_fault_without_a_holder() {
+  three_on_loopback 127.0.0.1
+  before=$(cgroup_of a)
+  playdead dead-process 127.0.0.1:7010 --proto tcp --name lasting
+  hold dead-process 127.0.0.1:7010 --proto udp
+  release 0
+  [[ $(cgroup_of a) == *playdead-scope-pid-* ]]
+  playdead heal lasting
+  [ "$(cgroup_of a)" = "$before" ]
+}
+
+# tier: slow
 test_a_dry_run_and_a_refused_fault_move_nothing() {
   three_on_loopback 127.0.0.1
   before=$(cgroup_of a)

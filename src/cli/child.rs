@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, kill, killpg};
-use nix::unistd::{Pid, User};
+use nix::unistd::{Pid, User, geteuid};
 use signal_hook::consts::{SIGCHLD, SIGINT};
 use signal_hook::low_level::siginfo::{Cause, Origin};
 
@@ -53,6 +53,11 @@ impl Command {
         // On a shared terminal, an unprivileged command could inject input into the calling root shell.
         let own_session = args.user.is_some() || (privilege.user().is_some() && is_on_terminal_of_root());
         Ok(Some(Self { program: program.clone(), arguments: arguments.to_vec(), privilege, own_session, inside: None }))
+    }
+
+    /// Whether it lacks what root usually has, and cannot regain it as another user can through `ping` or `sudo`.
+    pub(super) fn is_root_without_capabilities(&self) -> bool {
+        self.privilege == Privilege::Dropped(None) && geteuid().is_root()
     }
 
     /// Makes the command run in the namespace of `place`. Fails now if that would need sudo, and sudo refuses.

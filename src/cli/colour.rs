@@ -11,10 +11,11 @@ use anstream::stream::RawStream;
 use anstream::{AutoStream, ColorChoice};
 use clap::builder::styling::AnsiColor::{self, Green, Red, Yellow};
 
-const VERDICTS: [(&str, AnsiColor); 15] = [
+const VERDICTS: [(&str, AnsiColor); 16] = [
     ("ok", Green),
     ("yes", Green),
     ("passed", Green),
+    ("tested", Green),
     ("as expected", Green),
     ("no", Red),
     ("missing", Red),

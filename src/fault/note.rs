@@ -18,13 +18,19 @@ pub(crate) struct Note {
 pub(crate) enum NoteKind {
     /// The fault misses traffic, or a client can tell it from the real failure. A test may pass for that reason.
     Gap,
+    /// A gap that the user can do nothing about, or that is the same on every run. Beside a verdict, the command line shows
+    /// it like a tip.
+    Difference,
     /// The fault affects traffic that the user did not name. A test may fail for that reason.
     Bystander,
+    /// Explains a possible failure of the test. Beside a verdict, the command line shows it like a tip.
+    Caveat,
     /// The fault does what was asked, and there is something useful to know.
     Advice,
     /// Like advice, but the same on every run. The command line shows it only after a failure, or with `-v`.
     Tip,
-    /// A remote host has sent only the text.
+    /// A remote host has sent only the text, or a kind of a later release.
+    #[serde(other)]
     Unknown,
 }
 
@@ -33,8 +39,16 @@ impl Note {
         Self { kind: NoteKind::Gap, text: text.into() }
     }
 
+    pub(crate) fn difference(text: impl Into<String>) -> Self {
+        Self { kind: NoteKind::Difference, text: text.into() }
+    }
+
     pub(crate) fn bystander(text: impl Into<String>) -> Self {
         Self { kind: NoteKind::Bystander, text: text.into() }
+    }
+
+    pub(crate) fn caveat(text: impl Into<String>) -> Self {
+        Self { kind: NoteKind::Caveat, text: text.into() }
     }
 
     pub(crate) fn advice(text: impl Into<String>) -> Self {
@@ -49,9 +63,13 @@ impl Note {
         Self { kind: NoteKind::Unknown, text: text.into() }
     }
 
+    pub(crate) fn is_gap(&self) -> bool {
+        matches!(self.kind, NoteKind::Gap | NoteKind::Difference)
+    }
+
     /// The texts of the gaps among the notes.
     pub(crate) fn gaps(notes: &[Self]) -> BTreeSet<String> {
-        notes.iter().filter(|note| note.kind == NoteKind::Gap).map(|note| note.text.clone()).collect()
+        notes.iter().filter(|note| note.is_gap()).map(|note| note.text.clone()).collect()
     }
 
     /// The form in which notes leave playdead.

@@ -173,6 +173,8 @@ pub enum Key {
     /// The bits of the mark that are in this mask.
     MarkBits(u32),
     Priority,
+    /// The bits of the priority that are in this mask.
+    PriorityBits(u32),
     /// The user who owns the sending socket.
     SocketUid,
     /// The index of the device that a packet arrived on, or 0.
@@ -246,6 +248,8 @@ pub(super) const RST: u8 = 0x04;
 pub(super) const PSH: u8 = 0x08;
 /// ACK.
 pub(super) const ACK: u8 = 0x10;
+/// URG.
+pub(super) const URG: u8 = 0x20;
 
 impl Key {
     /// Its name in nft, its type, and where it is found.
@@ -256,7 +260,7 @@ impl Key {
             Self::Nfproto => ("meta nfproto", Kind::NFPROTO, Meta(15)),
             Self::L4proto => ("meta l4proto", Kind::PROTO, Meta(16)),
             Self::Mark | Self::MarkBits(_) => ("meta mark", Kind::MARK, Meta(3)),
-            Self::Priority => ("meta priority", Kind::CLASSID, Meta(2)),
+            Self::Priority | Self::PriorityBits(_) => ("meta priority", Kind::CLASSID, Meta(2)),
             Self::SocketUid => ("meta skuid", Kind::UID, Meta(10)),
             Self::Iif => ("iif", Kind::IF_INDEX, Meta(4)),
             Self::IifName => ("iifname", Kind::IF_NAME, Meta(6)),
@@ -324,7 +328,7 @@ impl fmt::Display for Key {
         let name = self.field().0;
         match self {
             Self::TcpFlags(mask) => write!(f, "{name} & {mask:#x}"),
-            Self::MarkBits(mask) => write!(f, "{name} & {mask:#x}"),
+            Self::MarkBits(mask) | Self::PriorityBits(mask) => write!(f, "{name} & {mask:#x}"),
             Self::Raw(_, bit, bits) => write!(f, "{name},{bit},{bits}"),
             Self::Random(modulus) => write!(f, "{name} mod {modulus}"),
             Self::Hash(keys, modulus, seed) => write!(f, "{name} {} mod {modulus} seed {seed:#x}", concat(keys)),

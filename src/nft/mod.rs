@@ -16,9 +16,9 @@ mod value;
 pub(crate) use compile::compile_with_digest;
 pub use compile::{
     BLOCKED_MACS, CHECKS_FROM, CHECKS_TO, CONNECTED_MACS, CONTACT_SETS, COVERED_SET, DELIVERED_SETS, ENDPOINT_SETS,
-    FIRST, FORGED_MARK, FORGED_MARK_BITS, FORGED_TAG, HOLD_LEASE, OBSERVER_PREFIX, OWN_PING_SEQUENCE, OpenSocket,
-    RECEIVED_SETS, RUNNING_SET, Recorded, SAID, SENT_SETS, UNTRACKED_COUNTER, compile, is_scope_set, observer_rules,
-    open_socket_sets, read_contact, uncovered,
+    FIRST, FORGED_MARK, FORGED_MARK_BITS, FORGED_TAG, HOLD_LEASE, OBSERVER_PREFIX, OLDER_UDP_MARK, OWN_PING_SEQUENCE,
+    OpenSocket, RECEIVED_SETS, RUNNING_SET, Recorded, SAID, SENT_SETS, UNTRACKED_COUNTER, compile, is_scope_set,
+    observer_rules, open_socket_sets, read_contact, uncovered,
 };
 pub use element::{Element, ElementKey};
 pub use key::{Key, read_address};

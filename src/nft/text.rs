@@ -203,6 +203,7 @@ impl Display for Stmt {
                 write!(f, "update @{set} {{ {} timeout {}{over} }}", concat(key), Time(*timeout))
             }
             Self::CountPerKey(keys, set) => write!(f, "update @{set} {{ {} counter }}", concat(keys)),
+            Self::Add(keys, set) => write!(f, "add @{set} {{ {} }}", concat(keys)),
             Self::Delete(keys, set) => write!(f, "delete @{set} {{ {} }}", concat(keys)),
             Self::Learn(Entry { map, key, data }, life) => {
                 write!(f, "update @{map} {{ {} timeout {} : {data} }}", concat(key), Time(*life))
@@ -239,7 +240,7 @@ fn write_is(f: &mut Formatter<'_>, key: &Key, order: Order, value: &[u8]) -> fmt
         Order::Ne if kind == Kind::CT_STATUS => return f.write_str("dnat"),
         Order::Ne => f.write_str("!= ")?,
         Order::Lt => f.write_str("< ")?,
-        Order::Eq if matches!(key, Key::TcpFlags(_) | Key::MarkBits(_)) => f.write_str("== ")?,
+        Order::Eq if matches!(key, Key::TcpFlags(_) | Key::MarkBits(_) | Key::PriorityBits(_)) => f.write_str("== ")?,
         Order::Eq => {}
         Order::Within => {
             let (first, last) = value.split_at(kind.size.into());

@@ -176,6 +176,8 @@ pub enum Stmt {
     Flip(Key, u8),
     /// Adds or refreshes an element. With a rate, matches only the packets that exceed it.
     Update(Update),
+    /// Adds an element to a dynamic set unless it exists, so that its remaining timeout shows when it was first added.
+    Add(Vec<Key>, &'static str),
     /// Adds the packet to the counter of the element with these keys, which it adds to a dynamic set if necessary.
     CountPerKey(Vec<Key>, &'static str),
     /// Removes the element with these keys from a dynamic set.

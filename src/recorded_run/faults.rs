@@ -96,9 +96,9 @@ impl<'a> Faults<'a> {
         for Note { kind, text } in notes.into_iter().chain(partition_note.map(Note::advice)) {
             match kind {
                 // The heal records it beside the fault's verdict.
-                NoteKind::Gap => {}
+                NoteKind::Gap | NoteKind::Difference => {}
                 NoteKind::Tip => log::debug!("{text}"),
-                NoteKind::Bystander | NoteKind::Advice | NoteKind::Unknown => self.record.note(text),
+                NoteKind::Bystander | NoteKind::Caveat | NoteKind::Advice | NoteKind::Unknown => self.record.note(text),
             }
         }
         replaced.and(started).map(|()| committed)

@@ -88,9 +88,7 @@ pub(crate) fn document(name: &str, report: &FlapReport, schedule: &FlapSchedule)
 /// Skipped cycles are among the report's notes.
 pub(crate) fn text(subject: &str, report: &FlapReport, is_verbose: bool) -> String {
     let mut text = if is_verbose { timing(report) } else { String::new() };
-    let downs = report.transitions.iter().filter(|transition| transition.edge.down).count();
-    let times = if downs == 1 { "once".into() } else { format!("{downs} times") };
-    let _ = writeln!(text, "{subject} was active {times}{}", report.closed);
+    let _ = writeln!(text, "{subject} was {}", activity(report));
     if !is_verbose {
         let _ = writeln!(text, "transitions were at most {:.1} ms late (-v lists them)", ms(report.late().max));
     }
@@ -98,6 +96,13 @@ pub(crate) fn text(subject: &str, report: &FlapReport, is_verbose: bool) -> Stri
         let _ = writeln!(text, "matched {}: {}", in_place(place), hits.packets());
     }
     text
+}
+
+/// How often the fault was active, and what that has closed.
+pub(super) fn activity(report: &FlapReport) -> String {
+    let downs = report.transitions.iter().filter(|transition| transition.edge.down).count();
+    let times = if downs == 1 { "once".into() } else { format!("{downs} times") };
+    format!("active {times}{}", report.closed)
 }
 
 /// The planned and actual time of each transition.

@@ -9,6 +9,7 @@ pub(crate) mod quorum;
 pub(crate) mod renew;
 pub(crate) mod status;
 pub(crate) mod table;
+pub(crate) mod verdict;
 
 use serde::Serialize;
 use serde_json::Value;

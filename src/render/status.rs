@@ -107,7 +107,7 @@ fn block(all: &[&FaultStatus]) -> String {
         ("target", joined(all.iter().map(|one| one.shown_place()), ", ")),
         ("since", fault.since.clone()),
         ("ends", ends(first)),
-        ("hits", format!("{} to the peer, {} from it", sum(|one| one.hits.to), sum(|one| one.hits.from))),
+        ("matched", format!("{} to the peer, {} from it", sum(|one| one.hits.to), sum(|one| one.hits.from))),
     ];
     format!("{}\n{}", fault.name, fields.map(|(label, value)| field(label, &value)).concat())
 }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ErrorReport;
 use crate::fault::partition::shares::NodeFacts;
-use crate::fault::{Fault, FaultRequest, LeftToOtherTargets, Mac, MacAddresses, Name, PartitionExtent};
+use crate::fault::{Fault, FaultRequest, LeftToOtherTargets, Mac, MacAddresses, Name, NoteKind, PartitionExtent};
 use crate::inject::{Closed, Packets};
 
 pub(crate) const PROTOCOL: u32 = 5;
@@ -144,6 +144,9 @@ pub(crate) struct Committed {
     pub(crate) took: Duration,
     pub(crate) closed: Closed,
     pub(crate) notes: Vec<String>,
+    /// The kind of each note. Releases up to 0.4.0 send none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) note_kinds: Vec<NoteKind>,
     /// The replaced faults with their final counts.
     pub(crate) replaced: Vec<(Name, Packets)>,
 }

@@ -60,7 +60,9 @@ pub(super) fn prepare_and_commit(
         wait_for_commit_time(channel)
     })?;
     let at_ns = nanos(timer::now()?.saturating_sub(fault.last_commit.map_or(Duration::ZERO, |time| time.elapsed())));
-    let mut committed = Committed { at_ns, notes: Note::texts(&fault.notes()), ..Committed::default() };
+    let notes = fault.notes();
+    let note_kinds = notes.iter().map(|note| note.kind).collect();
+    let mut committed = Committed { at_ns, notes: Note::texts(&notes), note_kinds, ..Committed::default() };
     if let Some(part) = fault.parts.first() {
         committed.took = part.took;
         committed.closed = part.closed.clone();

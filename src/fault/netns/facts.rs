@@ -30,6 +30,8 @@ pub struct NetnsFacts {
     pub translates: bool,
     /// Whether a NAT rule redirects connections to this host, as for a sidecar proxy.
     pub redirects: bool,
+    /// Whether another program can drop packets in the prerouting hook, as Docker does in the `raw` table.
+    pub has_prerouting_filter: bool,
     /// Whether IP forwarding is on.
     pub forwards: bool,
     /// The traffic that is routed through the peers.
@@ -91,6 +93,7 @@ impl Default for NetnsFacts {
             ports: Vec::new(),
             translates: false,
             redirects: false,
+            has_prerouting_filter: false,
             forwards: false,
             routing: Routing::default(),
             bridge_reject: BridgeReject::Missing,

@@ -142,4 +142,15 @@ pub struct ProgramSockets {
     pub cgroups: Vec<ControlGroup>,
     /// The priorities that identify the sockets which are older than the cgroups.
     pub tags: Vec<u32>,
+    /// Those of the older sockets whose datagrams can lose that priority.
+    pub udp_ports: Vec<MarkedPort>,
+}
+
+/// Identifies a UDP socket. The mark tells it from a later socket that reuses the port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MarkedPort {
+    /// Its local port.
+    pub port: u16,
+    /// Its `SO_MARK`.
+    pub mark: u32,
 }

@@ -326,6 +326,9 @@ pub fn meet(ours: &[ResolvedPeer], theirs: &[ResolvedPeer]) -> bool {
     })
 }
 
+/// The label of a target that is its own peer, and has no usable name.
+pub(crate) const UNNAMED: &str = "itself";
+
 /// `etcd1 (10.77.0.11:2379, [fd77::11]:2379), 10.0.0.9`
 pub fn list_peers(peers: &[ResolvedPeer]) -> String {
     let peers: Vec<_> = wholes(peers.iter()).collect();
@@ -343,6 +346,10 @@ pub fn list_peers(peers: &[ResolvedPeer]) -> String {
     let text = |peer: &ResolvedPeer| {
         let Some(label) = peer.label.as_deref() else { return peer.to_string() };
         let addresses = joined(&by_label[label], ", ");
+        // A `:PORT` peer has no name.
+        if label == UNNAMED && peer.ports.is_some() {
+            return addresses;
+        }
         format!("{} ({addresses})", display_label(label))
     };
     abbreviate(entries.into_iter().map(text))

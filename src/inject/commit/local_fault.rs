@@ -217,6 +217,7 @@ impl LocalFault {
                 Ok(recording) => part.witnesses.judge(&part.plan, &recording).into(),
                 Err(error) => FaultEvidence::unverified(&error),
             });
+            part.witnesses.finish();
         }
         removal
     }

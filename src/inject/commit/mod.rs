@@ -126,9 +126,21 @@ pub(crate) fn commit_when(
     }
     naming::settle(&mut planned);
 
+    // A scope's program may have opened connections during the wait, which the older fault must hand over without a gap.
+    let is_scoped = planned.iter().any(|(plan, _)| plan.program.is_some());
+    let needs_new_sockets = is_scoped && may_replace(prepared.as_deref());
+    if needs_new_sockets {
+        prepared = None;
+    }
+
     let mut takeover = Takeover::default();
     let transactions = loop {
-        let committer = Committer::unstaged(&planned, replace, obsolete);
+        let committer = if needs_new_sockets {
+            planned.iter_mut().try_for_each(|(plan, _)| plan.preload_open_sockets())?;
+            Committer::immediate(&planned, replace, obsolete)
+        } else {
+            Committer::unstaged(&planned, replace, obsolete)
+        };
         let attempt = || match prepared.take() {
             Some(transactions) => committer.commit(transactions),
             None => committer.commit(committer.prepare()?),
@@ -144,6 +156,12 @@ pub(crate) fn commit_when(
         }
     };
     into_committed_rules(planned, before_commit, transactions, &takeover)?.take_effect()
+}
+
+/// `prepared` is the result of [`prepare_in_advance`].
+fn may_replace(prepared: Option<&[Option<NetnsTransaction>]>) -> bool {
+    let Some(transactions) = prepared else { return true };
+    transactions.iter().flatten().any(|transaction| !transaction.replaced.is_empty())
 }
 
 /// Builds and validates the transactions of a scheduled commit. Returns `None` if that needs a takeover, because the

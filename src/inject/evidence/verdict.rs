@@ -6,14 +6,16 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::witness::{UnreadCloses, Witness, Witnesses};
-use crate::fault::{Contact, Ports, list_at_most};
+use crate::fault::{Contact, Ports, ProgramScope, list_at_most};
 use crate::inject::read::counters::Packets;
 use crate::inject::slow::Dropped;
 
 const NO_HITS_ADVICE: &str = "check the peer's address and port, and that the traffic passes through the target \
                               namespace; a fault with --scope lists what the program contacted instead";
 const NO_WITNESS_ADVICE: &str = "background traffic such as ACKs and ARP does not count, nor does a close that no program \
-                                 reads; make the client use the peer during the fault";
+                                 reads or awaits; make the client use the peer during the fault";
+const UNNAMED_WITNESS: &str = "a program that has since closed its connection";
+const ONLY_DROPPED_CLOSE: &str = "; the only evidence is a suppressed close, which an idle client would not notice";
 /// Maximum number of contacts or witnesses in a message.
 const MAX_LISTED: usize = 8;
 
@@ -25,6 +27,10 @@ pub(crate) struct FaultEvidence {
     pub(crate) packets: Option<Packets>,
     #[serde(default)]
     pub(crate) hit_by: BTreeSet<Witness>,
+    /// Whether the witnesses count only because `hush` has dropped the closes of their connections. An idle pool looks
+    /// the same as a waiting subscriber.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) only_dropped_close: bool,
     /// The connections that the fault has ended, and that their programs have not noticed yet.
     #[serde(default, skip_serializing_if = "UnreadCloses::is_empty")]
     pub(crate) unread_closes: UnreadCloses,
@@ -143,9 +149,23 @@ impl FaultEvidence {
 
     /// Names the witnesses of a tested fault, so that the user notices a bystander.
     pub(crate) fn describe_witnesses(&self, name: &str) -> Option<String> {
+        let has_details = self.only_dropped_close || !self.witness_names().is_empty();
+        if self.verdict() != Verdict::Tested || !has_details {
+            return None;
+        }
+        Some(format!("{name} was {}", self.describe_hits(None)))
+    }
+
+    /// The evidence for [`Verdict::Tested`]. `scope` is the only program that could hit the fault, if there is one.
+    pub(crate) fn describe_hits(&self, scope: Option<&ProgramScope>) -> String {
         let names = self.witness_names();
-        let is_worth_saying = self.verdict() == Verdict::Tested && !names.is_empty();
-        is_worth_saying.then(|| format!("{name} was hit by {}", list_at_most(MAX_LISTED, &names, ", ")))
+        let programs = if names.is_empty() {
+            scope.map_or_else(|| UNNAMED_WITNESS.into(), ProgramScope::subject)
+        } else {
+            list_at_most(MAX_LISTED, &names, ", ")
+        };
+        let caveat = if self.only_dropped_close { ONLY_DROPPED_CLOSE } else { "" };
+        format!("hit by {programs}{caveat}")
     }
 
     /// One line for each reason why the verdict is not [`Verdict::Tested`].
@@ -177,7 +197,7 @@ impl FaultEvidence {
 
     /// One line for each known gap, to be shown beside the verdict.
     pub(crate) fn describe_gaps(&self, name: &str) -> Vec<String> {
-        self.gaps.iter().map(|gap| format!("known gap of {name}: {gap}")).collect()
+        self.gaps.iter().map(|gap| describe_gap(name, gap)).collect()
     }
 
     pub(crate) fn has(&self, cause: Cause) -> bool {
@@ -192,6 +212,9 @@ impl FaultEvidence {
     /// Adds the evidence of another part of the same fault.
     pub(crate) fn add(&mut self, part: Self) {
         self.packets = Packets::sum([self.packets, part.packets]);
+        let has_better_hits = |one: &Self| !one.hit_by.is_empty() && !one.only_dropped_close;
+        let is_any_better = has_better_hits(self) || has_better_hits(&part);
+        self.only_dropped_close = (self.only_dropped_close || part.only_dropped_close) && !is_any_better;
         self.hit_by.extend(part.hit_by);
         self.unread_closes.extend(part.unread_closes);
         self.early_ends.extend(part.early_ends);
@@ -211,6 +234,10 @@ impl FaultEvidence {
     }
 }
 
+pub(crate) fn describe_gap(name: &str, gap: &str) -> String {
+    format!("known gap of {name}: {gap}")
+}
+
 /// Lists where a scope's program has sent packets.
 pub(crate) fn describe_contacts(contacts: &BTreeSet<Contact>) -> String {
     if contacts.is_empty() {
@@ -225,8 +252,8 @@ pub(crate) fn describe_contacts(contacts: &BTreeSet<Contact>) -> String {
 }
 
 impl From<Witnesses> for FaultEvidence {
-    fn from(Witnesses { hit_by, unread_closes, gap }: Witnesses) -> Self {
-        Self { hit_by, unread_closes, gaps: gap.into_iter().collect(), ..Self::default() }
+    fn from(Witnesses { hit_by, only_dropped_close, unread_closes, gap }: Witnesses) -> Self {
+        Self { hit_by, only_dropped_close, unread_closes, gaps: gap.into_iter().collect(), ..Self::default() }
     }
 }
 

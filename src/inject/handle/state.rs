@@ -13,7 +13,7 @@ use anyhow::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{ErrorReport, all_of};
-use crate::fault::{Note, NoteKind};
+use crate::fault::Note;
 use crate::inject::evidence::escape::Findings;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use crate::inject::flap::FlapReport;
@@ -31,7 +31,7 @@ pub(crate) struct HealedFault {
 impl HealedFault {
     /// The notes to show beside the verdict. The known gaps come last, and include those of the injection.
     pub(crate) fn final_notes(&self, name: &str) -> Vec<String> {
-        let others = self.notes.iter().filter(|note| note.kind != NoteKind::Gap).map(Note::to_string);
+        let others = self.notes.iter().filter(|note| !note.is_gap()).map(Note::to_string);
         others.chain(self.evidence.describe_gaps(name)).collect()
     }
 
@@ -144,7 +144,8 @@ fn prefer_last_reading(evidence: &mut FaultEvidence, last_reading: FaultEvidence
     let counts = [last_reading.packets, evidence.packets].into_iter().flatten();
     evidence.packets = counts.max_by_key(|packets| packets.total());
     evidence.contacted = last_reading.contacted;
-    evidence.hit_by.extend(last_reading.hit_by);
+    let FaultEvidence { hit_by, only_dropped_close, .. } = last_reading;
+    evidence.add(FaultEvidence { hit_by, only_dropped_close, ..FaultEvidence::default() });
 
     // A reading that has failed could not report a lapse, so only the removal knows of it.
     let is_unverified = last_reading.early_ends.iter().any(|end| end.cause == Cause::Unverified);

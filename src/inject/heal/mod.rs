@@ -16,12 +16,11 @@ use self::delete::{Removed, Selection, Site, remove};
 use self::holder::terminate_holder;
 use super::companion;
 use super::netns::target::{NetnsSelector, NetnsTarget};
-use super::prepare::itself;
 use super::read::active::{ActiveFault, heal_caveat, overlap_note};
 use super::read::survey::{READ_TIMEOUT, Survey, Surveyed, complete, faults_of};
 use super::read::tables::outline;
 use crate::error::all_of;
-use crate::fault::{Name, ResolvedPeer, in_place, joined, meet};
+use crate::fault::{Name, ResolvedPeer, UNNAMED, in_place, joined, meet};
 use crate::linux::netlink::nft::Nft;
 
 /// Interval between checks for whether a held fault has been released.
@@ -178,7 +177,7 @@ fn peer_matches(peer: &ResolvedPeer, text: &str) -> bool {
     let is_label = |label: &String| {
         // A host name may end in a dot.
         let rest = text.strip_prefix(label).map(|rest| rest.strip_prefix('.').unwrap_or(rest));
-        rest.is_some_and(|rest| rest.is_empty() || is_port(rest)) || (label == itself::UNNAMED && is_port(text))
+        rest.is_some_and(|rest| rest.is_empty() || is_port(rest)) || (label == UNNAMED && is_port(text))
     };
     peer.label.as_ref().is_some_and(is_label)
         || [&machine, peer, &peer.whole()].iter().any(|one| one.to_string() == text)

@@ -27,7 +27,8 @@ pub(crate) fn renew(found: &[Surveyed], name: &Name, lease: Duration) -> Result<
     // A flapping fault also uses a lease, but its holder manages that lease.
     let is_renewable = |fault: &ActiveFault| fault.lease().is_some() && fault.owner.is_none();
     if let Some((surveyed, fault)) = selected().find(|(_, fault)| !is_renewable(fault)) {
-        let until = if fault.owner.is_some() { "until the process holding it exits" } else { "until it is healed" };
+        let until =
+            if fault.owner.is_some() { "until the process holding it heals it or exits" } else { "until it is healed" };
         bail!("{name} {} has no lease to extend; it lasts {until}", in_place(&surveyed.place.label));
     }
     if let Some((surveyed, fault)) = selected().find(|(_, fault)| fault.has_expired()) {
@@ -54,7 +55,7 @@ pub(in crate::inject) fn renew_owned(plan: &FaultPlan, nft: &Nft, lease: Duratio
     let name = &plan.fault.name;
     let place = in_place(&plan.place.label);
     if !matches!(plan.fault.lifetime, Lifetime::Lease(_)) {
-        bail!("{name} {place} has no lease to extend; it lasts until the process holding it exits");
+        bail!("{name} {place} has no lease to extend; it lasts until the process holding it heals it or exits");
     }
     let fault = complete(nft, own(plan, nft)?.into_iter().collect())?.pop();
     let fault = fault.with_context(|| format!("{name} {place} was removed"))?;

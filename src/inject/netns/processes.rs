@@ -19,7 +19,7 @@ use crate::linux::process::cgroup::{self, Group};
 use crate::linux::process::table::ProcessTable;
 use crate::linux::process::users::Users;
 use crate::linux::process::{Stat, is_session};
-use crate::linux::snapshot::{Identity, Snapshot};
+use crate::linux::snapshot::{Identity, Service, Snapshot};
 
 /// What listens on the peers' ports.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub(crate) struct Processes {
     /// The users that they run as.
     pub(crate) users: Option<Users>,
     /// The systemd service that they share with other processes.
-    pub(crate) service: Option<String>,
+    pub(crate) service: Option<Service>,
 }
 
 impl Processes {

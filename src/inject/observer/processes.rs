@@ -85,7 +85,7 @@ impl Processes {
     /// Finds the processes of the commands that have left their cgroup. They remain part of the client.
     pub(super) fn track_departures(&mut self) {
         if let Part::Moved(program) = &self.commands {
-            self.departures.update(|| program.processes().collect());
+            self.departures.update(|| program.processes().into_iter().flatten().collect());
         }
     }
 
@@ -157,11 +157,12 @@ impl Part {
         part.unwrap_or_else(|error| Self::WithoutCgroup { pids, reason: format!("{error:#}") })
     }
 
+    /// A cgroup that cannot be read shows no traffic, so its client stays untested.
     fn pids(&self) -> Vec<ProcessId> {
         match self {
-            Self::Moved(program) => program.processes().collect(),
+            Self::Moved(program) => program.processes().unwrap_or_default(),
             Self::InOwnCgroup { directory, .. } => {
-                directory.members().into_iter().filter(|pid| *pid != ProcessId::NONE).collect()
+                directory.members().into_iter().flatten().filter(|pid| *pid != ProcessId::NONE).collect()
             }
             Self::WithoutCgroup { pids, .. } => with_descendants(pids),
         }

@@ -5,7 +5,7 @@ use ipnet::IpNet;
 use super::routes::Routes;
 use crate::fault::partition::shares::is_routable;
 use crate::fault::{
-    BridgeReject, Fault, FaultRequest, Feature, Host, Kind, Loss, LossScope, Members, NetnsFacts, Note, Shape,
+    BridgeReject, Fault, FaultRequest, Feature, Host, Kind, Loss, LossScope, Members, NetnsFacts, Note, Proto, Shape,
     in_place, joined,
 };
 use crate::inject::read::active::ActiveFault;
@@ -106,8 +106,13 @@ pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, routes: &Ro
                 "unreachable has no effect on loopback addresses, whose traffic never crosses a router",
             ));
         }
+        Kind::Unreachable(_) if fault.direction.to() && fault.proto != Proto::Udp => {
+            notes.push(Note::difference(
+                "for a client on this machine, a blocking or IPv6 connect fails only after 1 s, when it repeats its SYN",
+            ));
+        }
         Kind::DeadHost if fault.direction.to() && routes.has_routed_peer && fault.scope.is_none() => {
-            notes.push(Note::gap(
+            notes.push(Note::difference(
                 "the peer is behind a router, so clients time out instead of receiving ICMP host unreachable",
             ));
         }
@@ -120,7 +125,7 @@ pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, routes: &Ro
             1 => String::new(),
             all => format!(" and {} more", all - 1),
         };
-        notes.push(Note::gap(format!(
+        notes.push(Note::difference(format!(
             "hop count unknown for {first}{more}; the TTL of RST packets may differ from the peer's"
         )));
     }
@@ -160,7 +165,8 @@ mod tests {
             (Kind::DeadHost, "10.0.0.2", &with_proxy, Some("REDIRECT")),
             (Kind::DeadHost, "10.0.0.2", &with_local_redirect, None),
             (Kind::DeadHost, "10.0.0.2", &with_bridge, None),
-            (unreachable, "10.0.0.2", &with_bridge, Some("CONFIG_NFT_BRIDGE_REJECT")),
+            (Kind::Rebooted, "10.0.0.2", &with_bridge, Some("CONFIG_NFT_BRIDGE_REJECT")),
+            (unreachable, "10.0.0.2", &plain, Some("only after 1 s")),
             (unreachable, "127.0.0.9", &plain, Some("no effect on loopback")),
         ] {
             let notes = limits("n1", &requested(kind, peer).1, facts, &Routes::default());

@@ -16,11 +16,18 @@ use crate::linux::snapshot::Snapshot;
 /// Maximum number of extra addresses listed in a note.
 const MAX_LISTED: usize = 4;
 
-/// Adds the machines' other addresses to the peers, and their devices and routes to the facts. `machines` are the
-/// names of the peers that stand for their devices.
+/// The parts of [`Resolved`](super::Resolved) that this step needs.
+#[derive(Clone, Copy)]
+pub(super) struct Known<'a> {
+    /// The names of the peers that stand for their devices.
+    pub(super) machines: &'a BTreeSet<String>,
+    pub(super) login_addresses: &'a [IpAddr],
+}
+
+/// Adds the machines' other addresses to the peers, and their devices and routes to the facts.
 pub(super) fn include(
     snapshot: &Snapshot,
-    machines: &BTreeSet<String>,
+    Known { machines, login_addresses }: Known,
     fault: &mut Fault,
     facts: &mut NetnsFacts,
     may_ping: bool,
@@ -49,7 +56,13 @@ pub(super) fn include(
     let gateways = &facts.routing.gateways;
     others.retain(|ip| !gateways.iter().any(|one| one.mac.is_some() && one.address.is_ipv4() == ip.is_ipv4()));
 
+    // The preflight would refuse these as peers.
+    let of_logins: Vec<_> = others.extract_if(.., |ip| login_addresses.contains(ip)).collect();
     let mut notes = Vec::from_iter(still_reachable(&others));
+    for address in of_logins {
+        notes
+            .push(Note::difference(format!("the peer stays reachable at {address}, which carries the SSH connection")));
+    }
     notes.extend(routing::notes(fault, facts));
     notes.extend(multicast::note(snapshot, fault, facts)?);
     notes.extend(moving_addresses::stays_blocked_note(snapshot, machines, fault, facts)?);

@@ -13,6 +13,7 @@ pub(super) mod linked;
 mod machine;
 pub(super) mod moving_addresses;
 mod multicast;
+mod own_host;
 mod peers;
 pub(super) mod process;
 mod routes;
@@ -21,10 +22,12 @@ pub(super) mod routing;
 mod tests;
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
 
+use self::machine::Known;
 use self::routes::Routes;
 use super::netns::processes::Processes;
 use super::read::nftables::Nftables;
@@ -59,6 +62,8 @@ pub(super) struct Resolved {
     pub(super) left_to_others: LeftToOtherTargets,
     /// Whether the peers' local processes can get their own cgroups, once the plan has passed the safety checks.
     pub(super) may_move_servers: bool,
+    /// The addresses at both ends of the caller's SSH connections.
+    pub(super) login_addresses: Vec<IpAddr>,
 }
 
 /// The result of planning.
@@ -106,7 +111,8 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
         processes =
             process::include(namespace, request, resolved.may_move_servers, &mut fault, &mut facts, &mut notes)?;
     }
-    notes.extend(machine::include(snapshot, &resolved.machines, &mut fault, &mut facts, nftables.is_readable())?);
+    let known = Known { machines: &resolved.machines, login_addresses: &resolved.login_addresses };
+    notes.extend(machine::include(snapshot, known, &mut fault, &mut facts, nftables.is_readable())?);
 
     // What the rules must spare.
     facts.spared_neighbours = except::spared_neighbours(snapshot, &fault, &facts)?;
@@ -116,7 +122,9 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
         facts.delay_line = slow::read_links(snapshot, &fault.peers, &facts).with_context(|| in_place(label))?;
     }
 
-    // How the fault differs from the real failure.
+    // How the fault differs from the real failure, or from what the user may expect.
+    notes.extend(own_host::etcd_member_note(request, &fault, &facts));
+    notes.extend(own_host::listener_note(snapshot, &fault)?);
     notes.extend(families::note(snapshot, &fault, &facts)?);
     notes.extend(except::notes(snapshot, &fault, &facts, &selection.before_exceptions)?);
     notes.extend(limits::leader_is_kept(request, &facts));
@@ -146,7 +154,7 @@ pub(super) fn plan_share(mut share: Fault, namespace: Namespace) -> Result<Draft
     notes.extend(moving_addresses::virtual_mac_note(&share));
     let blocks_hosts = share.peers.iter().any(|peer| peer.ports.is_none());
     if blocks_hosts && (!facts.ports.is_empty() || facts.forwards) {
-        notes.push(Note::bystander(format!(
+        notes.push(Note::caveat(format!(
             "forwarding is enabled {}, so blocked nodes also lose their routes through that namespace",
             in_place(label)
         )));

@@ -62,7 +62,7 @@ pub(super) fn stays_blocked_note(
         for link in snapshot.addresses()?.iter().filter(|own| is_routable(&own.ip())) {
             let on_link: Vec<_> = elsewhere.iter().map(IpNet::addr).filter(|ip| link.net.contains(ip)).collect();
             if on_link.len() > 1 {
-                return Ok(Some(Note::gap(format!(
+                return Ok(Some(Note::difference(format!(
                     "the addresses {} stay blocked even if another host takes one over; to allow that, inject the \
                      fault only on {node}",
                     short_list(on_link)

@@ -6,6 +6,7 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use crate::error::Usage;
 use crate::fault::partition::shares::is_routable;
 use crate::fault::{FaultRequest, Host, Note, PeerSpec, Ports, ResolvedPeer, is_single, same_family};
+use crate::linux::netlink::route::Neighbour;
 use crate::linux::snapshot::Snapshot;
 use crate::nft::disjoint;
 
@@ -29,7 +30,13 @@ pub(super) fn select(
     let peers = in_with_families(peers, with, notes)?;
     let peers = without_own(snapshot, peers, notes)?;
     notes.extend(every_host_notes(snapshot, &peers)?);
-    notes.extend(request.peers.iter().filter_map(ambiguous_port_note));
+    for peer in request.peers.iter() {
+        if let Some(note) = ambiguous_port_note(peer)
+            && !is_known_address(snapshot, peer)?
+        {
+            notes.push(note);
+        }
+    }
 
     let except = exceptions(snapshot, except)?;
     if except.is_empty() {
@@ -147,6 +154,14 @@ fn every_host_notes(snapshot: &Snapshot, peers: &[ResolvedPeer]) -> Result<Vec<N
         }
     }
     Ok(notes)
+}
+
+/// Whether the peer is an address of this host or of a neighbour.
+fn is_known_address(snapshot: &Snapshot, peer: &PeerSpec) -> Result<bool> {
+    let Host::Net(net) = peer.host else { return Ok(false) };
+    let address = net.addr();
+    let is_neighbour = |neighbour: &Neighbour| neighbour.ip == address && !neighbour.mac.is_empty();
+    Ok(snapshot.ips()?.contains(&address) || snapshot.neighbours()?.iter().any(is_neighbour))
 }
 
 /// Warns about an IPv6 address whose last group looks like a port.

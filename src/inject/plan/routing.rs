@@ -65,7 +65,7 @@ fn with_macs(next_hops: &[&NextHop], neighbours: &[Neighbour]) -> Vec<Gateway> {
 pub(super) fn notes(fault: &Fault, facts: &NetnsFacts) -> Vec<Note> {
     let mut notes = Vec::new();
     if facts.routing.is_dead_router && facts.joins_devices() {
-        notes.push(Note::bystander("the peer is this host, so it also stops forwarding traffic"));
+        notes.push(Note::caveat("the peer is this host, so it also stops forwarding traffic"));
     }
     for Gateway { address, mac } in &facts.routing.gateways {
         notes.push(if mac.is_none() && fault.direction.from() {

@@ -1,7 +1,7 @@
 //! Plans faults for described namespaces.
 
 use super::*;
-use crate::fault::NoteKind::{Advice, Bystander, Gap, Tip};
+use crate::fault::NoteKind::{Advice, Bystander, Caveat, Difference, Gap, Tip};
 use crate::fault::{NoteKind, OpenConnections, SocketOwner, parse_peers, short_list};
 use crate::id::ProcessId;
 use crate::linux::snapshot::description::{Description, HIDDEN_PROCESS, TEST_PROCESS};
@@ -93,7 +93,7 @@ fn a_local_process_is_recognized_by_the_best_evidence() {
             Expected {
                 peers: one_port,
                 connects_to: one_port,
-                notes: vec![(Bystander, "cannot see the peer's process"), (Gap, "the process is hidden")],
+                notes: vec![(Caveat, "cannot see the peer's process"), (Gap, "the process is hidden")],
                 ..Expected::default()
             },
         ),
@@ -120,13 +120,13 @@ fn a_remote_process_is_inspected_if_its_namespace_can_be_identified() {
     let seen = || Expected {
         peers,
         connects_to: "10.0.0.2:2380",
-        notes: vec![(Bystander, "outgoing connections to port 2380")],
+        notes: vec![(Caveat, "outgoing connections to port 2380")],
         ..Expected::default()
     };
     let guessed = || Expected {
         peers,
         connects_to: peers,
-        notes: vec![(Gap, "still connected to local port 2380"), (Bystander, "cannot see the peer's process")],
+        notes: vec![(Gap, "still connected to local port 2380"), (Caveat, "cannot see the peer's process")],
         ..Expected::default()
     };
     for (case, host, expected) in [
@@ -151,7 +151,7 @@ fn a_hung_process_keeps_its_connections_and_the_room_in_its_queue() {
     let expected = Expected {
         peers: "10.0.0.1:80 10.0.0.1:40000",
         owner: "web.service",
-        notes: vec![(Gap, "still executes requests")],
+        notes: vec![(Difference, "still executes requests")],
         ..Expected::default()
     };
     check("hung", &host, Kind::HungProcess(None), "10.0.0.1:80", &expected);
@@ -172,12 +172,12 @@ fn a_dead_host_is_a_machine() {
         ),
         (host.clone().neighbour("10.0.0.254"), "10.0.0.254", only("10.0.0.254", vec![(Bystander, "is a gateway")])),
         (host.clone(), "10.0.0.254", only("10.0.0.254", vec![(Gap, "MAC address is unknown")])),
-        (host.clone(), "10.9.0.1", only("10.9.0.1", vec![(Gap, "behind a router")])),
+        (host.clone(), "10.9.0.1", only("10.9.0.1", vec![(Difference, "behind a router")])),
         (host.clone(), "10.0.0.0/31", only("10.0.0.0", vec![(Tip, "local addresses are excluded")])),
         (
             host.forwarding().linked(Description::host("")),
             "10.0.0.1",
-            only("10.0.0.1", vec![(Bystander, "also stops forwarding")]),
+            only("10.0.0.1", vec![(Caveat, "also stops forwarding")]),
         ),
     ] {
         check(peer, &host, Kind::DeadHost, peer, &expected);

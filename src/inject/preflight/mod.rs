@@ -186,7 +186,7 @@ fn check_own_logins(snapshot: &Snapshot, fault: &Fault, program: &Program) -> Re
         return Ok(());
     }
 
-    let inodes = snapshot.processes().sockets_of(&program.planned_processes());
+    let inodes = snapshot.processes().sockets_of(&program.planned_processes()?);
     // A login leaves the unit of its SSH server, but its socket stays in that unit's cgroup.
     let is_unit = matches!(program.scope.program, ProgramScope::Unit(_));
     if is_unit || logins.iter().any(|login| inodes.contains(&login.inode)) {

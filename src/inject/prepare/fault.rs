@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use super::{forwarded, itself, published};
 use crate::error::Usage;
 use crate::fault::{
-    FaultRequest, Feature, FlapSchedule, HitCheck, Host, PeerSpec, ResolvedPeer, ResolvedRequest, SocketOwner,
+    FaultRequest, Feature, FlapSchedule, HitCheck, Host, Kind, PeerSpec, ResolvedPeer, ResolvedRequest, SocketOwner,
 };
 use crate::inject::companion::Companions;
 use crate::inject::fault_plan::{FaultPlan, FaultPlans, Naming, now};
@@ -24,6 +24,7 @@ use crate::inject::preflight::{Approved, preflight};
 use crate::inject::read::nftables::Nftables;
 use crate::inject::read::survey::readable;
 use crate::inject::scope::{MovedServers, Program};
+use crate::linux::net::ssh_logins;
 use crate::linux::netlink::nft::Nft;
 use crate::linux::snapshot::Snapshot;
 
@@ -157,7 +158,7 @@ fn move_servers(plan: &FaultPlan, dry_run: bool) -> Result<MovedServers> {
 /// The servers may have forked and opened sockets since they were found.
 fn match_moved_servers(plan: &mut FaultPlan, moved: MovedServers) -> Result<()> {
     let snapshot = Snapshot::of(&plan.place.ns);
-    let found = processes::with_sockets(&snapshot, moved.with_forked(&plan.peer_pids))?;
+    let found = processes::with_sockets(&snapshot, moved.with_forked(&plan.peer_pids)?)?;
     plan.facts.processes = Some(include_moved(&snapshot, &found, moved.sockets_in_rules(), &mut plan.fault)?);
     drop(snapshot);
 
@@ -230,6 +231,11 @@ impl<'a> Part<'a> {
     fn plan(self, snapshot: &Snapshot, program: Option<Arc<Program>>, options: PlanOptions) -> Result<FaultPlan> {
         let Self { target, nft, request, mut resolved, host_names } = self;
         resolved.hit_check = options.hit_check;
+        if request.kind == Kind::DeadHost {
+            for login in ssh_logins::connections(snapshot)? {
+                resolved.login_addresses.extend([login.local.ip(), login.remote.ip()]);
+            }
+        }
         let mut scope_note = None;
         if let Some(program) = &program {
             resolved.scope = Some(program.scope.clone());

@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 
 use crate::error::Usage;
 use crate::fault::partition::shares::is_link_local;
-use crate::fault::{FaultRequest, Host, PeerSpec, Ports, in_place};
+use crate::fault::{FaultRequest, Host, PeerSpec, Ports, UNNAMED, in_place};
 use crate::inject::netns::processes;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
 use crate::inject::preflight::is_host_network;
@@ -16,8 +16,6 @@ use crate::linux::snapshot::Snapshot;
 
 /// Longer names do not fit into an nftables comment.
 const MAX_NAME_BYTES: usize = 100;
-/// The peer name of a target that has no usable name.
-pub(in crate::inject) const UNNAMED: &str = "itself";
 
 /// Replaces a missing peer and `:PORT` peers by the addresses of the target.
 pub(super) fn substitute(target: &NetnsTarget, snapshot: &Snapshot, request: &FaultRequest) -> Result<FaultRequest> {

@@ -59,7 +59,7 @@ pub(super) fn separate(plan: &mut FaultPlan, dry_run: bool) -> Result<()> {
             refusal(&member.name, &format!("{reason}; use sudo, or start it with `systemd-run --scope`"))
         })?;
         member.cgroups = moved.sockets_in_rules().cgroups;
-        member.pids = moved.with_forked(&member.pids);
+        member.pids = moved.with_forked(&member.pids)?;
         all_moved.extend(moved);
     }
     plan.notes.extend(all_moved.notes());

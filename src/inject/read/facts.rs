@@ -32,6 +32,7 @@ fn read_inside(snapshot: &Snapshot, nft: Option<&Nft>) -> Result<NetnsFacts> {
     let mut facts = devices(snapshot, nft, true)?;
     facts.translates = nat.exist();
     facts.redirects = nat.redirect();
+    facts.has_prerouting_filter = nat.has_prerouting_filter();
     facts.rewrites = may_rewrite;
     facts.forwards = forwards(snapshot)?;
     // Kernels with this default send at most 10 errors per second to a /64.

@@ -73,8 +73,13 @@ impl ScopeCgroups {
     }
 
     /// The visible processes right now.
-    pub(super) fn processes(&self) -> impl Iterator<Item = ProcessId> {
-        self.cgroups.keys().flat_map(Cgroup::members).filter(|pid| *pid != ProcessId::NONE)
+    pub(super) fn processes(&self) -> Result<Vec<ProcessId>> {
+        let mut processes = Vec::new();
+        for cgroup in self.cgroups.keys() {
+            processes.extend(cgroup.members()?);
+        }
+        processes.retain(|pid| *pid != ProcessId::NONE);
+        Ok(processes)
     }
 
     /// In a dry run, a cgroup that does not exist has the ID 0.

@@ -47,7 +47,7 @@ pub(in crate::inject) fn record(
 }
 
 fn list(snapshot: &Snapshot, program: &Program, fault: &Fault) -> Result<Vec<OpenSocket>> {
-    let inodes = program.socket_inodes();
+    let inodes = program.socket_inodes()?;
     if inodes.is_empty() {
         return Ok(Vec::new());
     }

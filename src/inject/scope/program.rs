@@ -11,7 +11,7 @@ use super::descendants::with_descendants;
 use super::identity::unique_process_key;
 use super::sweep::sweep;
 use crate::error::{Missing, Usage};
-use crate::fault::{Note, ProgramScope, ProgramSockets, ResolvedScope, in_place};
+use crate::fault::{MarkedPort, Note, ProgramScope, ProgramSockets, ResolvedScope, in_place};
 use crate::id::{Inode, ProcessId};
 use crate::inject::netns::target::NetnsTarget;
 use crate::linux::netlink::nft::Nft;
@@ -32,6 +32,7 @@ pub(crate) struct Program {
     pub(in crate::inject) scope: ResolvedScope,
     cgroups: ScopeCgroups,
     tags: BTreeSet<u32>,
+    udp_ports: BTreeSet<MarkedPort>,
     pub(in crate::inject) notes: Vec<Note>,
 }
 
@@ -57,7 +58,7 @@ impl Program {
                 (resolved(id), ScopeCgroups::existing(root, cgroup))
             }
         };
-        Ok(Self { scope, cgroups, tags: BTreeSet::new(), notes: Vec::new() })
+        Ok(Self { scope, cgroups, tags: BTreeSet::new(), udp_ports: BTreeSet::new(), notes: Vec::new() })
     }
 
     pub(in crate::inject) fn check_movable(&self) -> Result<()> {
@@ -122,7 +123,7 @@ impl Program {
     fn add_all(&mut self, pid: ProcessId, search: impl Fn() -> Vec<ProcessId>) -> Result<()> {
         let mut seen = HashSet::new();
         for _ in 0..MAX_ROUNDS {
-            let inside: HashSet<_> = self.cgroups.processes().collect();
+            let inside = HashSet::<_>::from_iter(self.cgroups.processes()?);
             let mut found = search();
             found.retain(|pid| !inside.contains(pid) && seen.insert(*pid));
             if found.is_empty() {
@@ -144,11 +145,11 @@ impl Program {
     }
 
     pub(super) fn tag_sockets(&mut self) -> Result<()> {
-        for pid in self.cgroups.processes().filter(|pid| may_change(*pid)) {
+        for pid in self.cgroups.processes()?.into_iter().filter(|pid| may_change(*pid)) {
             let explain = |error| {
                 Missing::new(format!("cannot access the sockets of process {pid} (needs CAP_SYS_PTRACE): {error}"))
             };
-            let Tagged { tags, skipped } = socket_tags::add(pid).map_err(explain)?;
+            let Tagged { tags, udp_ports, skipped } = socket_tags::add(pid).map_err(explain)?;
             if skipped > 0 {
                 self.notes.push(Note::gap(format!(
                     "process {pid} has sockets that belong to another user or have a priority above 15; of those, only \
@@ -156,31 +157,36 @@ impl Program {
                 )));
             }
             self.tags.extend(tags);
+            self.udp_ports.extend(udp_ports);
         }
         Ok(())
     }
 
     /// Its processes right now.
-    pub(in crate::inject) fn processes(&self) -> impl Iterator<Item = ProcessId> {
+    pub(in crate::inject) fn processes(&self) -> Result<Vec<ProcessId>> {
         self.cgroups.processes()
     }
 
     /// Its processes, including those that only [`prepare`](Self::prepare) would add.
-    pub(in crate::inject) fn planned_processes(&self) -> Vec<ProcessId> {
-        let mut pids: Vec<_> = self.processes().collect();
+    pub(in crate::inject) fn planned_processes(&self) -> Result<Vec<ProcessId>> {
+        let mut pids = self.processes()?;
         if let ProgramScope::Pid(pid) = self.scope.program {
             pids.extend(with_descendants(&[pid]));
         }
-        pids
+        Ok(pids)
     }
 
     /// The sockets that it has right now.
-    pub(in crate::inject) fn socket_inodes(&self) -> HashSet<Inode> {
-        self.cgroups.processes().flat_map(process::sockets).collect()
+    pub(in crate::inject) fn socket_inodes(&self) -> Result<HashSet<Inode>> {
+        Ok(self.processes()?.into_iter().flat_map(process::sockets).collect())
     }
 
     pub(in crate::inject) fn sockets_in_rules(&self) -> ProgramSockets {
-        ProgramSockets { cgroups: self.cgroups.in_rules(), tags: self.tags.iter().copied().collect() }
+        ProgramSockets {
+            cgroups: self.cgroups.in_rules(),
+            tags: self.tags.iter().copied().collect(),
+            udp_ports: self.udp_ports.iter().copied().collect(),
+        }
     }
 
     /// Rules see only the sockets of their own namespace. Returns a note if the program is elsewhere but could enter it.
@@ -190,7 +196,7 @@ impl Program {
             return Ok(None);
         }
         let namespace_of = |pid| NetNs::id_at(&NetNs::path_of_pid(pid)).ok();
-        let namespaces: Vec<_> = self.planned_processes().into_iter().filter_map(namespace_of).collect();
+        let namespaces: Vec<_> = self.planned_processes()?.into_iter().filter_map(namespace_of).collect();
         if namespaces.is_empty() || namespaces.contains(&target.ns.id()?) {
             return Ok(None);
         }

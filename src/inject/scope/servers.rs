@@ -56,14 +56,18 @@ impl MovedServers {
             let sockets = program.sockets_in_rules();
             all.cgroups.extend(sockets.cgroups);
             all.tags.extend(sockets.tags);
+            all.udp_ports.extend(sockets.udp_ports);
         }
         all
     }
 
     /// The processes that were moved, followed by those that they have started since.
-    pub(in crate::inject) fn with_forked(&self, moved: &[ProcessId]) -> Vec<ProcessId> {
-        let forked = self.programs.iter().flat_map(Program::processes).filter(|pid| !moved.contains(pid));
-        moved.iter().copied().chain(forked).collect()
+    pub(in crate::inject) fn with_forked(&self, moved: &[ProcessId]) -> Result<Vec<ProcessId>> {
+        let mut pids = moved.to_vec();
+        for program in &self.programs {
+            pids.extend(program.processes()?.into_iter().filter(|pid| !moved.contains(pid)));
+        }
+        Ok(pids)
     }
 
     pub(in crate::inject) fn notes(&self) -> Vec<Note> {

@@ -25,7 +25,8 @@ pub(super) fn sweep_with_socket(socket: Option<&Nft>) {
     let cgroups = Cgroup::root().map(|root| root.descendants()).unwrap_or_default();
     let mut faults = Vec::new();
     for locked in cgroups.iter().filter(|cgroup| is_scope(cgroup)).filter_map(LockedCgroup::try_lock_exclusive) {
-        if !locked.cgroup.members().is_empty() {
+        let Ok(members) = locked.cgroup.members() else { continue };
+        if !members.is_empty() {
             // Only a reading after the lock proves that no fault needs it, because a fault is committed under a lock.
             if !is_needed(&locked.cgroup, &faults) {
                 let Ok(current) = faults_without_holder(socket) else { continue };

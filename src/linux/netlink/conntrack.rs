@@ -1,22 +1,31 @@
 //! Lists the TCP connections that conntrack tracks in a namespace.
 
-use anyhow::Result;
+use anyhow::{Context, Error, Result};
+use nix::errno::Errno;
 
 use super::nft::Nft;
+use crate::error::{Missing, is_of};
 use crate::linux::netns::NetNs;
 use crate::linux::sysctl;
 pub use crate::nft::encode::TrackedConnection;
 use crate::nft::encode::{parse_established, request_connections};
 
 /// Returns the established TCP connections that are tracked in `ns`, both local and forwarded. Empty if the kernel
-/// cannot list them.
+/// lacks that listing, or if playdead is unprivileged, as in a dry run.
 ///
 /// # Errors
-/// When the namespace cannot be entered.
+/// When the namespace cannot be entered, or the listing fails for another reason.
 pub(in crate::linux) fn established(ns: &NetNs) -> Result<Vec<TrackedConnection>> {
     // Querying a kernel without conntrack would load the module.
     if sysctl::get(ns, "netfilter/nf_conntrack_count")?.is_none_or(|count| count == "0") {
         return Ok(Vec::new());
     }
-    Ok(Nft::open(ns)?.list(&request_connections(), parse_established).unwrap_or_default())
+    match Nft::open(ns)?.list(&request_connections(), parse_established) {
+        Err(error) if is_unavailable(&error) => Ok(Vec::new()),
+        listed => listed.context("cannot list the tracked connections"),
+    }
+}
+
+fn is_unavailable(error: &Error) -> bool {
+    is_of::<Missing>(error) || matches!(error.downcast_ref(), Some(Errno::EINVAL | Errno::EOPNOTSUPP))
 }

@@ -2,6 +2,9 @@
 //!
 //! The tag is a priority (`SO_PRIORITY`) that is unique to the socket, and which each of its packets carries. Unlike a
 //! mark, it does not influence routing or NAT. The low bits keep the socket's own priority, which selects a queue.
+//!
+//! An `IP_TOS` control message, which QUIC libraries send, replaces the priority of its datagram. So a UDP socket is also
+//! identified by its port and a mark, which no control message of that kind changes.
 
 use std::io;
 
@@ -9,11 +12,13 @@ use nix::sys::socket::sockopt::Priority;
 use nix::sys::socket::{getsockopt, setsockopt};
 use nix::sys::stat::fstat;
 use nix::unistd::Uid;
-use socket2::{Domain, Socket};
+use socket2::{Domain, Socket, Type};
 
 use super::caller::may_act_for;
 use super::{copy, descriptors};
+use crate::fault::MarkedPort;
 use crate::id::{Inode, ProcessId};
+use crate::nft::OLDER_UDP_MARK;
 
 const TAG_MASK: u32 = 0xf000_0000;
 const TAG: u32 = 0x5000_0000;
@@ -24,6 +29,7 @@ const OWN_PRIORITY: u32 = 0xf;
 #[derive(Default)]
 pub(crate) struct Tagged {
     pub(crate) tags: Vec<u32>,
+    pub(crate) udp_ports: Vec<MarkedPort>,
     /// The number of sockets that belong to another user, or whose own priority leaves no room for a tag.
     pub(crate) skipped: usize,
 }
@@ -35,22 +41,44 @@ pub(crate) fn add(pid: ProcessId) -> io::Result<Tagged> {
         let (inode, socket) = socket?;
         match priority(&socket)? {
             tag if tag & TAG_MASK == TAG => tagged.tags.push(tag),
-            own if own > OWN_PRIORITY || !is_callers(&socket) => tagged.skipped += 1,
+            own if own > OWN_PRIORITY || !is_callers(&socket) => {
+                tagged.skipped += 1;
+                continue;
+            }
             own => {
                 let tag = TAG | (inode.0 << 4 & !TAG_MASK) | own;
                 set_priority(&socket, tag)?;
                 tagged.tags.push(tag);
             }
         }
+        tagged.udp_ports.extend(mark_if_udp(&socket)?);
     }
     Ok(tagged)
 }
 
-/// Restores the priorities of a process's sockets, as far as possible.
+/// A socket keeps its own mark. `None` unless it is a UDP socket that has a port.
+fn mark_if_udp(socket: &Socket) -> io::Result<Option<MarkedPort>> {
+    if socket.r#type()? != Type::DGRAM {
+        return Ok(None);
+    }
+    let port = socket.local_addr()?.as_socket().map_or(0, |local| local.port());
+    if port == 0 {
+        return Ok(None);
+    }
+    if socket.mark()? == 0 {
+        socket.set_mark(OLDER_UDP_MARK)?;
+    }
+    Ok(Some(MarkedPort { port, mark: socket.mark()? }))
+}
+
+/// Restores the priorities and marks of a process's sockets, as far as possible.
 pub(crate) fn remove(pid: ProcessId) {
     for (_, socket) in ip_sockets(pid).map_while(Result::ok) {
         if let Some(tag) = priority(&socket).ok().filter(|tag| tag & TAG_MASK == TAG && is_callers(&socket)) {
             let _ = set_priority(&socket, tag & OWN_PRIORITY);
+            if socket.mark().is_ok_and(|mark| mark == OLDER_UDP_MARK) {
+                let _ = socket.set_mark(0);
+            }
         }
     }
 }

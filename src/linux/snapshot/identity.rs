@@ -20,7 +20,15 @@ pub(crate) struct Identity {
     /// `None` if rules cannot match its users.
     pub(crate) users: Option<Users>,
     /// The systemd service that it shares with other processes.
-    pub(crate) shared_service: Option<String>,
+    pub(crate) shared_service: Option<Service>,
+}
+
+/// A systemd service.
+#[derive(Debug, Clone)]
+pub(crate) struct Service {
+    pub(crate) name: String,
+    /// Whether `unit:NAME` selects it, which is not so for a user's or a container's service.
+    pub(crate) is_system_unit: bool,
 }
 
 impl Identity {
@@ -45,20 +53,29 @@ impl Identity {
 
 /// The name of a shared cgroup if it is a service. The other processes of a launcher such as dockerd serve other
 /// purposes, so its service does not count.
-fn service_of(snapshot: &Snapshot, shared: &Group, pids: &[ProcessId]) -> Option<String> {
+fn service_of(snapshot: &Snapshot, shared: &Group, pids: &[ProcessId]) -> Option<Service> {
     let name = shared.path.rsplit('/').next()?;
     if !name.ends_with(".service") {
         return None;
     }
     let is_launcher =
         |pid: &ProcessId| process::has_unix_listener(*pid) && !pids.contains(pid) && !has_ip_sockets(snapshot, *pid);
-    if shared.members.iter().any(is_launcher) { None } else { Some(name.to_owned()) }
+    if shared.members.iter().any(is_launcher) {
+        return None;
+    }
+    Some(Service { name: name.to_owned(), is_system_unit: cgroup::is_of_unit(*pids.first()?, name) })
 }
 
-/// Unix sockets do not count, because every service has one to the journal.
+/// Unix sockets do not count, because every service has one to the journal. True if the sockets cannot be listed, so that
+/// the process is not taken for a part of another program.
 fn has_ip_sockets(snapshot: &Snapshot, pid: ProcessId) -> bool {
     let own = snapshot.processes().sockets(pid);
-    let mut listeners = Protocol::ALL.into_iter().flat_map(|protocol| snapshot.listeners(protocol).unwrap_or_default());
-    listeners.any(|listener| own.contains(&listener.inode))
-        || snapshot.connections().into_iter().flatten().any(|connection| own.contains(&connection.inode))
+    for protocol in Protocol::ALL {
+        let Ok(listeners) = snapshot.listeners(protocol) else { return true };
+        if listeners.iter().any(|listener| own.contains(&listener.inode)) {
+            return true;
+        }
+    }
+    let Ok(mut connections) = snapshot.connections() else { return true };
+    connections.any(|connection| own.contains(&connection.inode))
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 use anyhow::Result;
 use ipnet::IpNet;
 
-pub(crate) use self::identity::Identity;
+pub(crate) use self::identity::{Identity, Service};
 use self::live::Live;
 pub(crate) use self::locate::{KnownConnection, Located, WantedPeer};
 use self::ping::HopCounts;

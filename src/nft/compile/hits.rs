@@ -16,7 +16,7 @@ use super::statements::{
 use super::verdict_chains::count;
 use super::{
     Base, Chain, Compiler, FIRST, Failure, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, Table, Verdict, Way, chain,
-    mentions, rule, scope, sets, when, with_extra,
+    mentions, rule, sets, when, with_extra,
 };
 use crate::fault::{Direction, HEALTH_CHECK_PORTS, HitCheck, Proto, SocketOwner};
 
@@ -41,9 +41,9 @@ const ECHO_SEQUENCE: Key = Key::Raw(Base::Transport, 48, 16);
 /// What an element of a recording set shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Recorded {
-    /// A SYN, a packet other than TCP, or a refusal.
+    /// A SYN or SYN-ACK, a packet other than TCP, or a refusal.
     NewFlow,
-    /// Data or a SYN-ACK.
+    /// Data.
     Data,
     /// A FIN or an RST without data.
     Close,
@@ -88,8 +88,8 @@ impl Recorded {
         dynamic_set(ip.name(self.set_names()), self.key(ip), MAX_RECORDED)
     }
 
-    fn update(self, ip: Ip) -> Stmt {
-        scope::update(ip.name(self.set_names()), self.key(ip))
+    fn add(self, ip: Ip) -> Stmt {
+        Stmt::Add(self.key(ip), ip.name(self.set_names()))
     }
 }
 
@@ -169,7 +169,7 @@ impl Compiler<'_> {
                 rules.push(rule([is_arp(), is_broadcast, record_arp_sender()]));
             }
             if self.set(sets::SOUGHT).is_some() {
-                rules.push(rule([is_multicast, asks(), Recorded::NeighbourRequest.update(Ip::V6)]));
+                rules.push(rule([is_multicast, asks(), Recorded::NeighbourRequest.add(Ip::V6)]));
             }
         }
         if way == Way::To && family == Family::Inet && !self.facts.devices_of_peers.is_empty() {
@@ -177,8 +177,23 @@ impl Compiler<'_> {
             let [is_broadcast, _] = is_for_many_hosts();
             rules.push(rule([is_broadcast, Stmt::Do(Verdict::Return)]));
         }
+        if way == Way::From {
+            rules.extend(when(&self.begun_by_peers_process(), &Stmt::Do(Verdict::Return)));
+        }
         rules.push(rule([goto(RECORD)]));
         rules
+    }
+
+    /// The alternative conditions for the first packet of a flow that a failed process begins, such as a reconnect. No
+    /// other program need be waiting for it. With a scope, the rules match only the packets that one receives.
+    fn begun_by_peers_process(&self) -> Vec<Vec<Stmt>> {
+        let is_process = self.fault.kind.needs_port() || self.facts.processes.is_some();
+        if !is_process || self.fault.scope.is_some() {
+            return Vec::new();
+        }
+        let mut packets = vec![vec![opens_connection()]];
+        packets.extend(self.opened().map(|is_own| vec![is_own, is_not_tcp()]));
+        packets
     }
 
     /// Whether a request for a peer's MAC address ends in this table. Other hosts of the link receive it too.
@@ -204,7 +219,7 @@ impl Compiler<'_> {
         if let Some(is_check) = self.sent_by_health_check() {
             if self.sees_neighbour_requests(table.family) {
                 rules.extend(
-                    ips.iter().map(|ip| rule(is_check.iter().cloned().chain([Recorded::HealthCheck.update(*ip)]))),
+                    ips.iter().map(|ip| rule(is_check.iter().cloned().chain([Recorded::HealthCheck.add(*ip)]))),
                 );
             }
             rules.extend(when(&self.health_check_packets(), &Stmt::Do(Verdict::Return)));
@@ -213,7 +228,7 @@ impl Compiler<'_> {
 
         for ip in ips {
             for (event, conditions) in self.events(ip) {
-                rules.push(rule(conditions.into_iter().chain([event.update(ip), Stmt::Do(Verdict::Return)])));
+                rules.push(rule(conditions.into_iter().chain([event.add(ip), Stmt::Do(Verdict::Return)])));
             }
         }
         rules
@@ -235,12 +250,12 @@ impl Compiler<'_> {
         if self.fault.proto != Proto::Udp {
             let may_match_only_replies = self.fault.direction != Direction::Both || self.is_lossy();
             // At an address that the fault does not name, a local process is matched only by its SYN-ACK.
-            let begins = if self.facts.processes.is_some() { has_flags(SYN) } else { opens_connection() };
+            let needs_syn_ack = may_match_only_replies || self.facts.processes.is_some();
+            let begins = if needs_syn_ack { has_flags(SYN) } else { opens_connection() };
             events.push((Recorded::NewFlow, vec![begins]));
             events.push((Recorded::Data, carries_data()));
             if may_match_only_replies {
                 events.push((Recorded::NewFlow, refuses_syn));
-                events.push((Recorded::Data, vec![has_flags(SYN)]));
             }
             events.push((Recorded::Close, vec![has_flags(FIN | RST)]));
             if may_match_only_replies {
@@ -361,7 +376,7 @@ fn has_statement(chain: &Chain, stmt: &Stmt) -> bool {
 }
 
 fn record_arp_sender() -> Stmt {
-    scope::update(Ip::V4.name(Recorded::NeighbourRequest.set_names()), vec![Key::ArpSaddr])
+    Stmt::Add(vec![Key::ArpSaddr], Ip::V4.name(Recorded::NeighbourRequest.set_names()))
 }
 
 fn is_health_check(port: Key) -> Stmt {

@@ -32,7 +32,7 @@ impl Compiler<'_> {
             .map(|way| Chain { name: rerouting(way).into(), ..self.peer_chain(way, DropMethod::Reroute) });
         let to_rerouted = !to.rules.is_empty();
         let from_rerouted = !from.rules.is_empty();
-        chains.extend([to, from]);
+        chains.extend([to, from, self.untrack_acks()]);
         let [to, from, refuses] = [0, 1, 2].map(|i| !chains[i].rules.is_empty());
         self.tag_first_packet(&mut chains[0]);
         self.undo_dnat_before_reset(&mut chains[2]);
@@ -95,10 +95,10 @@ impl Compiler<'_> {
     }
 
     /// Whether the packets that come back on lo are rejected in the prerouting hook. Without the egress hook they are
-    /// only copies, which can wait for the input hook, unless a container engine drops them first. On Linux 5.10,
-    /// rejecting them earlier leaks a route, which keeps the namespace from ever being freed.
+    /// only copies, which can wait for the input hook, unless another program may drop or NAT them first. On
+    /// Linux 5.10, rejecting them earlier leaks a route, which keeps the namespace from ever being freed.
     fn rejects_on_arrival(&self) -> bool {
-        self.uses_egress() || self.facts.translates
+        self.uses_egress() || self.facts.translates || self.facts.has_prerouting_filter
     }
 
     /// Whether packets from the peers' addresses are filtered when they leave this host. A share has filtered them on
@@ -225,7 +225,8 @@ impl Compiler<'_> {
             rules.push(rule([opened, goto(rerouting(Way::From))]));
         }
         let untracked = self.untracked().into_iter().collect();
-        [untracked, self.signed_by_peer(), self.in_their_name(), self.whole(), tagging, rules].concat()
+        [untracked, self.acks_before_dnat(), self.signed_by_peer(), self.in_their_name(), self.whole(), tagging, rules]
+            .concat()
     }
 
     /// Sets the source of ICMP errors to the peer's address, which is the destination of the quoted packet. The kernel

@@ -55,7 +55,7 @@ pub use observer::{DELIVERED_SETS, OBSERVER_PREFIX, RECEIVED_SETS, SENT_SETS, ob
 pub use owner::ENDPOINT_SETS;
 pub use scope::{CONTACT_SETS, OpenSocket, UNTRACKED_COUNTER, is_scope_set, open_socket_sets, read_contact};
 pub use slow::RUNNING_SET;
-pub use tags::{FORGED_MARK, FORGED_MARK_BITS, FORGED_TAG};
+pub use tags::{FORGED_MARK, FORGED_MARK_BITS, FORGED_TAG, OLDER_UDP_MARK};
 pub use tcp_seq::SAID;
 
 use super::key::{Base, Ip, Key};
@@ -423,7 +423,7 @@ fn counts(chains: &[Chain]) -> bool {
 
 fn mentions(chain: &Chain, set: &str) -> bool {
     chain.rules.iter().flat_map(|rule| &rule.0).any(|stmt| match stmt {
-        Stmt::In(_, name) | Stmt::NotIn(_, name) | Stmt::Delete(_, name) => *name == set,
+        Stmt::In(_, name) | Stmt::NotIn(_, name) | Stmt::Add(_, name) | Stmt::Delete(_, name) => *name == set,
         Stmt::Update(update) => update.set == set,
         Stmt::Learn(entry, _) | Stmt::Forget(entry) | Stmt::Recall(entry) => entry.map == set,
         _ => false,

@@ -5,17 +5,19 @@
 //!
 //! These rules use conntrack, so they are added only where NAT has already turned it on.
 
-use super::super::key::{FIN, RST};
+use super::super::key::{FIN, RST, SYN};
 use super::hooks::{LOCAL, by_bridge, fib, rerouting, sixteen_bytes};
-use super::statements::{accept, goto, is_ip, is_tcp, is_udp};
+use super::statements::{accept, carries_data, goto, has_flags, is_ip, is_tcp, is_udp, jump};
 use super::tags::{self, has_tag, tag};
 use super::verdict_chains::{FROM_PEER, REFUSE, TO_PEER};
-use super::{Chain, Compiler, Failure, Fault, Ip, Key, Order, Rule, Stmt, Way, rule, when, with_extra};
+use super::{Chain, Compiler, Failure, Fault, Ip, Key, Order, Rule, Stmt, Verdict, Way, chain, rule, when, with_extra};
 use crate::fault::{NetnsFacts, Proto};
 
 /// The values of `ct direction`.
 pub(super) const ORIGINAL: u8 = 0;
 pub(super) const REPLY: u8 = 1;
+
+const UNTRACK_ACKS: &str = "untrack_acks";
 
 impl Compiler<'_> {
     /// Whether SNAT can hide a `--with` or `--except` address, or a scope's flow, from the rules that run before DNAT
@@ -147,6 +149,28 @@ impl Compiler<'_> {
         let is_probe = Stmt::Is(Key::TcpFlags(FIN | RST), Order::Eq, vec![0]);
         (self.facts.translates && self.speaks_for_others())
             .then(|| rule([has_tag(tags::FORGED_TAG), is_probe, Stmt::NoTrack]))
+    }
+
+    /// Keeps this host's bare ACKs to a dead process from DNAT, after which the output hook would drop them. They then
+    /// reach lo, where playdead reads from them which sequence number a client expects of the FIN.
+    pub(super) fn untrack_acks(&self) -> Chain {
+        let mut rules = Vec::new();
+        if self.has_acks_to_untrack() {
+            let others = [carries_data(), vec![has_flags(SYN | FIN | RST)]];
+            rules = when(&others, &Stmt::Do(Verdict::Return));
+            rules.push(rule([is_tcp(), Stmt::NoTrack]));
+        }
+        chain(UNTRACK_ACKS, None, self.by_age(Way::To, rules))
+    }
+
+    /// Leads to [`untrack_acks`](Self::untrack_acks).
+    pub(super) fn acks_before_dnat(&self) -> Vec<Rule> {
+        if self.has_acks_to_untrack() { when(&self.matches(Way::To), &jump(UNTRACK_ACKS)) } else { Vec::new() }
+    }
+
+    /// Before DNAT, it is not known whether a connection leads to a proxy.
+    fn has_acks_to_untrack(&self) -> bool {
+        self.facts.translates && self.ends_open() && self.fault.direction.to() && !self.facts.spares_proxy()
     }
 
     fn has_nat_and_bridge(&self) -> bool {

@@ -9,8 +9,8 @@ use crate::fault::{NetnsFacts, Proto, SocketOwner};
 
 /// The sets that hold the endpoints of [`SocketOwner::SharedUsers`], as address, protocol and port.
 pub const ENDPOINT_SETS: [&str; 2] = ["endpoints4", "endpoints6"];
-/// The set that holds the tags of the sockets that a moved process already had.
-const OLDER_SOCKETS: &str = "older_sockets";
+/// The sets of the sockets that a moved process already had.
+const OLDER_SOCKETS: [&str; 2] = ["older_sockets", "older_udp_ports"];
 
 impl Compiler<'_> {
     /// Tags the packets of the processes' outgoing connections. The owner of a socket is known in the output hook, but
@@ -78,7 +78,9 @@ impl Compiler<'_> {
     /// The alternative conditions that match a packet from one of the owner's sockets.
     fn matches_sender(&self, owner: &SocketOwner) -> Vec<Stmt> {
         let mut alternatives: Vec<_> = owner.cgroups().iter().cloned().map(Stmt::Opened).collect();
-        alternatives.extend(self.set(OLDER_SOCKETS).map(|set| Stmt::In(set.key.clone(), set.name)));
+        for set in OLDER_SOCKETS.iter().filter_map(|name| self.set(name)) {
+            alternatives.push(Stmt::In(set.key.clone(), set.name));
+        }
         if let SocketOwner::Users(ids) | SocketOwner::SharedUsers(ids, _) = owner {
             alternatives.extend(ids.iter().map(|id| Stmt::Is(Key::SocketUid, Order::Eq, id.to_ne_bytes().to_vec())));
         }
@@ -99,7 +101,7 @@ impl Compiler<'_> {
 /// The sets that identify the sockets of the peers' processes. Empty ones are left out.
 pub(super) fn sets(facts: &NetnsFacts) -> Vec<Set> {
     match &facts.processes {
-        Some(SocketOwner::Moved { program, .. }) => Vec::from_iter(tags::of_older_sockets(OLDER_SOCKETS, program)),
+        Some(SocketOwner::Moved { program, .. }) => tags::of_older_sockets(OLDER_SOCKETS, program),
         Some(SocketOwner::SharedUsers(_, endpoints)) => {
             let mut sets = Vec::new();
             for ip in Ip::BOTH {

@@ -14,7 +14,7 @@
 
 use super::super::element::Element;
 use super::{Key, Order, Set, Stmt};
-use crate::fault::{ProgramSockets, ResolvedScope};
+use crate::fault::{MarkedPort, ProgramSockets, Proto, ResolvedScope};
 
 const MEANING_BITS: u32 = 0xf000_0000;
 const OPENED: u32 = 0x2000_0000;
@@ -28,6 +28,8 @@ pub const FORGED_TAG: u32 = 0x7100_0010;
 pub const FORGED_MARK: u32 = 0x60;
 /// The bits in which to look for [`FORGED_MARK`]. Other programs may have changed the rest.
 pub const FORGED_MARK_BITS: u32 = 0x7f;
+/// The mark of an older UDP socket that has none of its own (`linux::process::socket_tags`).
+pub const OLDER_UDP_MARK: u32 = 0x61;
 
 /// Rerouted to lo, to be dropped there.
 pub(super) const DOOMED: u32 = 0x7100_0020;
@@ -56,6 +58,11 @@ pub(super) fn sets_opened(stmt: &Stmt) -> bool {
     value.first_chunk().is_some_and(|tag| u32::from_ne_bytes(*tag) & MEANING_BITS == OPENED)
 }
 
+/// Matches every tag of [`opened_by`].
+pub(super) fn is_opened_by_any() -> Stmt {
+    Stmt::Is(Key::PriorityBits(MEANING_BITS), Order::Eq, OPENED.to_ne_bytes().to_vec())
+}
+
 /// Sent by a process of a partition.
 pub(super) fn sent_by_member(owner: u64) -> u32 {
     MEMBER | owner_bits(owner)
@@ -82,8 +89,15 @@ pub(super) fn lacks_tag(tag: u32) -> Stmt {
     Stmt::Is(Key::Priority, Order::Ne, tag.to_ne_bytes().to_vec())
 }
 
-/// The set of the tags of a program's older sockets. `None` if it has none.
-pub(super) fn of_older_sockets(name: &'static str, program: &ProgramSockets) -> Option<Set> {
-    let elements = program.tags.iter().map(|tag| Element::one(&[&tag.to_ne_bytes()])).collect();
-    Set::fixed(name, vec![Key::Priority], elements)
+/// The sets of a program's older sockets: by their tags, and by their UDP ports. Empty ones are left out.
+pub(super) fn of_older_sockets([tags, udp_ports]: [&'static str; 2], program: &ProgramSockets) -> Vec<Set> {
+    let by_tag = program.tags.iter().map(|tag| Element::one(&[&tag.to_ne_bytes()])).collect();
+    let mut by_port = Vec::new();
+    for MarkedPort { port, mark } in &program.udp_ports {
+        by_port.push(Element::one(&[Proto::Udp.numbers(), &port.to_be_bytes(), &mark.to_ne_bytes()]));
+    }
+
+    let mut sets = Vec::from_iter(Set::fixed(tags, vec![Key::Priority], by_tag));
+    sets.extend(Set::fixed(udp_ports, vec![Key::L4proto, Key::Sport, Key::Mark], by_port));
+    sets
 }

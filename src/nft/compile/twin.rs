@@ -85,6 +85,7 @@ fn counting_statement(stmt: &Stmt) -> Option<Stmt> {
         Stmt::Update(_)
         | Stmt::Do(Verdict::Return)
         | Stmt::CountPerKey(..)
+        | Stmt::Add(..)
         | Stmt::Delete(..)
         | Stmt::Learn(..)
         | Stmt::Forget(_)

@@ -1,6 +1,6 @@
 //! The chains that decide the fate of a packet to or from a peer, for each kind. All hooks share them.
 
-use super::super::key::{ACK, FIN, RST, SYN};
+use super::super::key::{ACK, FIN, RST, SYN, URG};
 use super::super::value::{IcmpCode, Reject};
 use super::statements::{
     accept, carries_data, goto, has_flags, has_payload, is_destination_unreachable, is_ip, is_neighbour_discovery,
@@ -46,7 +46,7 @@ impl Compiler<'_> {
 
     /// Prepends rules that accept the connections which `--connections` excludes. Each direction records new
     /// connections from their SYN or SYN-ACK, so conntrack is not needed.
-    fn by_age(&self, way: Way, rules: Vec<Rule>) -> Vec<Rule> {
+    pub(super) fn by_age(&self, way: Way, rules: Vec<Rule>) -> Vec<Rule> {
         let first = match self.fault.connections {
             _ if rules.is_empty() => Vec::new(),
             Connections::All => Vec::new(),
@@ -132,7 +132,7 @@ impl Compiler<'_> {
             Failure::DeadHost => count_and_drop(way, drop, vec![]),
             Failure::Lossy(loss) => lost(loss, way, drop),
             Failure::Slow(_) => Vec::new(),
-            Failure::Hush => count_and_drop(way, drop, vec![has_flags(FIN | RST)]),
+            Failure::Hush => [vec![data_without_fin()], count_and_drop(way, drop, vec![has_flags(FIN | RST)])].concat(),
             Failure::HungProcess(_) => {
                 let lost = [vec![has_flags(FIN | RST)], vec![opens_connection()], carries_data(), vec![is_udp()]];
                 let lost = lost.into_iter().flat_map(|conditions| count_and_drop(way, drop, conditions));
@@ -236,21 +236,34 @@ impl Compiler<'_> {
 }
 
 /// Turns a SYN-ACK into an RST-ACK.
+fn syn_ack_to_reset() -> Rule {
+    let is_syn_ack = Stmt::Is(Key::TcpFlags(SYN | ACK), Order::Eq, vec![SYN | ACK]);
+    pass_with_other_flags(vec![is_syn_ack], SYN, RST)
+}
+
+/// Passes the last data of a connection without its FIN. The sender then repeats the FIN alone.
+fn data_without_fin() -> Rule {
+    let is_fin = Stmt::Is(Key::TcpFlags(FIN | URG), Order::Eq, vec![FIN]);
+    pass_with_other_flags(vec![is_fin, has_payload()], FIN, 0)
+}
+
+/// Counts a segment from a peer, and replaces its TCP flag `old` by `new`.
 ///
 /// The kernel updates a checksum correctly only for whole 16-bit words, and Linux 7.3 does not let a rule write the
 /// word with the flags. So the rule changes the flags byte alone, and keeps the checksum valid by adding the opposite
-/// difference to the urgent pointer, which is 0 in a SYN-ACK and ignored without URG.
-fn syn_ack_to_reset() -> Rule {
+/// difference to the urgent pointer, which is 0 and ignored without URG.
+fn pass_with_other_flags(conditions: Vec<Stmt>, old: u8, new: u8) -> Rule {
     let flags = Key::Raw(Base::Transport, 104, 8);
     let urgent_pointer = Key::Raw(Base::Transport, 144, 16);
-    let compensation = !u16::from(RST - SYN);
-    rule([
-        Stmt::Is(Key::TcpFlags(SYN | ACK), Order::Eq, vec![SYN | ACK]),
+    let difference = u16::from(old.abs_diff(new));
+    let compensation = if new > old { !difference } else { difference };
+    let actions = [
         Stmt::Count(FROM),
-        Stmt::Flip(flags, SYN | RST),
+        Stmt::Flip(flags, old | new),
         Stmt::Write(urgent_pointer, compensation.to_be_bytes().to_vec()),
         accept(),
-    ])
+    ];
+    rule(conditions.into_iter().chain(actions))
 }
 
 /// Clears the UDP checksum of a first fragment (RFC 768). The kernel does not reject a packet with a wrong checksum,

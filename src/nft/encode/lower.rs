@@ -112,6 +112,10 @@ impl Lowering {
                 let update = dynset(set, libc::NFT_DYNSET_OP_UPDATE, None);
                 update.nested(sys::NFTNL_EXPR_DYNSET_EXPR, Expr::new(c"counter")).add_to(&mut self.rule);
             }
+            Stmt::Add(keys, set) => {
+                self.load_all(keys, REG);
+                dynset(set, libc::NFT_DYNSET_OP_ADD, None).add_to(&mut self.rule);
+            }
             Stmt::Delete(keys, set) => {
                 self.load_all(keys, REG);
                 dynset(set, DYNSET_DELETE, None).add_to(&mut self.rule);
@@ -253,7 +257,7 @@ impl Lowering {
         expr.add_to(&mut self.rule);
         match key {
             Key::TcpFlags(mask) => self.mask(reg, &[*mask], &[0]),
-            Key::MarkBits(mask) => self.mask(reg, &mask.to_ne_bytes(), &[0; 4]),
+            Key::MarkBits(mask) | Key::PriorityBits(mask) => self.mask(reg, &mask.to_ne_bytes(), &[0; 4]),
             Key::SourceTranslated => self.mask(reg, &SOURCE_TRANSLATED.to_ne_bytes(), &[0; 4]),
             Key::Confirmed => self.mask(reg, &CONFIRMED.to_ne_bytes(), &[0; 4]),
             Key::Translated => self.mask(reg, &TRANSLATED.to_ne_bytes(), &[0; 4]),

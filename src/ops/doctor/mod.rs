@@ -16,6 +16,7 @@ use crate::inject::{
     plan_fault, read_facts, validate,
 };
 use crate::linux::netlink::nft::{Nft, Refused};
+use crate::linux::netlink::sockets::Protocol;
 use crate::linux::snapshot::Snapshot;
 use crate::nft::compile;
 use crate::nft::encode::Builder;
@@ -126,6 +127,7 @@ fn look(place: &NetnsTarget) -> Result<Vec<Finding>> {
         let working = if support.has(Feature::Egress) { "dead-host, hush and lossy" } else { "hush and partition" };
         findings.push(down.costs(format!("only {working} work")).mend("ip link set lo up"));
     }
+    findings.extend(try_socket_lists(&Snapshot::of(&place.ns)));
     findings.extend(foreign::look(&nft)?);
     findings.extend(foreign::legacy(place)?);
     findings.extend(foreign::programs(place)?);
@@ -175,6 +177,19 @@ fn try_slow(place: &NetnsTarget, kind: Kind) -> Finding {
             Finding::new(kind.verb(), Severity::Limited, error.root_cause().to_string()).costs("slow is unavailable")
         }
     }
+}
+
+/// Finding a local process and judging a fault need the kernel's lists of sockets.
+fn try_socket_lists(snapshot: &Snapshot) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (protocol, module) in [(Protocol::Tcp, "tcp_diag"), (Protocol::Udp, "udp_diag")] {
+        if let Err(error) = snapshot.listeners(protocol) {
+            let found = format!("cannot list sockets: {}", error.root_cause());
+            let finding = Finding::new(module, Severity::Missing, found).costs("faults on a local process fail");
+            findings.push(finding.mend(format!("modprobe {module}")));
+        }
+    }
+    findings
 }
 
 /// Like `slow`, `--scope` is optional.

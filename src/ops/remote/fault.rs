@@ -9,14 +9,14 @@ use jiff::Timestamp;
 
 use super::node_fault::RemotePart;
 use crate::error::{ErrorReport, NameTaken, is_of};
-use crate::fault::Note;
+use crate::fault::{Note, NoteKind};
 use crate::inject::{
     Backend, CommitResult, Dropped, FaultEvidence, FaultView, HealedFault, HostCommit, Injected, InjectedPart,
 };
 use crate::linux::thread::at_once;
 use crate::linux::timer;
 use crate::session::REPLY_TIMEOUT;
-use crate::session::protocol::nanos;
+use crate::session::protocol::{Committed, nanos};
 
 /// The commit time is this far ahead, plus three of the slowest round trips.
 const COMMIT_DELAY: Duration = Duration::from_millis(300);
@@ -110,9 +110,7 @@ impl Backend for RemoteFault {
         for RemotePart { node, committed, .. } in &self.parts {
             let node = &node.name;
             match committed {
-                Some(reply) => {
-                    notes.extend(reply.notes.iter().map(|text| Note::from_remote(format!("{node}: {text}"))));
-                }
+                Some(reply) => add_notes(&mut notes, node, reply),
                 None => notes.push(Note::advice(format!(
                     "no reply from {node} after the commit; its fault expires at {}",
                     self.lease_ends
@@ -190,5 +188,19 @@ impl Backend for RemoteFault {
         };
         let expires = format!("the fault expires at {} on", self.lease_ends);
         anyhow!("{cause:#}{}{}", list("rolled back on", &healed), list(&expires, &remaining))
+    }
+}
+
+/// A gap keeps its text, because the host's evidence repeats it.
+fn add_notes(notes: &mut Vec<Note>, node: &str, reply: &Committed) {
+    for (index, text) in reply.notes.iter().enumerate() {
+        let kind = reply.note_kinds.get(index).copied().unwrap_or(NoteKind::Unknown);
+        let mut note = Note { kind, text: text.clone() };
+        if !note.is_gap() {
+            note.text = format!("{node}: {text}");
+        }
+        if !notes.contains(&note) {
+            notes.push(note);
+        }
     }
 }

@@ -25,11 +25,12 @@ rules() {
       chain out { type filter hook output priority 0; jump firewall; }
       chain in { type filter hook input priority 0; jump firewall; }
       chain nat { type nat hook postrouting priority 100; meta mark & 0x4000 != 0 counter masquerade; }' ;;
-    docker) echo '
+    docker*) echo '
       chain raw { type filter hook prerouting priority -300
-        ip daddr 10.0.0.2 iifname != "eth0" drop; ip6 daddr fd00::2 iifname != "eth0" drop; }
-      chain nat { type nat hook postrouting priority 100; ip saddr 172.17.0.0/16 masquerade; }' ;;
+        ip daddr 10.0.0.2 iifname != "eth0" drop; ip6 daddr fd00::2 iifname != "eth0" drop; }' ;;
   esac
+  # A NAT chain changes playdead's rules.
+  [ "$1" != docker ] || echo 'chain nat { type nat hook postrouting priority 100; ip saddr 172.17.0.0/16 masquerade; }'
   echo '}'
 }
 
@@ -53,7 +54,7 @@ a_client_sees_the_failure_beside() {
   # `ip netns exec` would hide the cgroups.
   ip() { if [ "$1 $2" = 'netns exec' ]; then nsenter "--net=/run/netns/$3" "${@:4}"; else command ip "$@"; fi; }
   rules "$1" | ip netns exec n1 nft -f -
-  [ "$1" = docker ] || rules "$1" | ip netns exec n2 nft -f -
+  [[ $1 = docker* ]] || rules "$1" | ip netns exec n2 nft -f -
   local refused='eof ECONNREFUSED ECONNREFUSED' peers='10.0.0.2:7000 [fd00::2]:7000'
   # shellcheck disable=SC2016 # The shell of `observe` expands it. Its parent is the client.
   local scope='--scope pid:$PPID'
@@ -110,6 +111,20 @@ test_a_client_sees_the_failure_beside_kubernetes() {
 # tier: slow
 test_a_client_sees_the_failure_beside_docker() {
   a_client_sees_the_failure_beside docker
+}
+
+# tier: slow
+test_a_client_sees_the_failure_beside_docker_without_nat() {
+  a_client_sees_the_failure_beside docker_without_nat
+}
+
+test_a_client_is_refused_beside_dockers_rule_in_either_iptables() {
+  serve
+  for iptables in iptables-nft iptables-legacy; do
+    ip netns exec n1 $iptables -t raw -A PREROUTING -d 10.0.0.2 ! -i eth0 -j DROP
+    ends 7 playdead dead-process 10.0.0.2:7000 --netns n1 --inside --scope command -- curl -sm 5 10.0.0.2:7000
+    ip netns exec n1 nft flush ruleset
+  done
 }
 
 # tier: slow

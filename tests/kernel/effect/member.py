@@ -72,9 +72,13 @@ def dial(address):
 def send_datagrams(address):
     sender = socket.socket(family(address), socket.SOCK_DGRAM)
     sender.connect(address)
+    # As QUIC libraries do. The message replaces the priority of the socket.
+    type_of_service = [(socket.IPPROTO_IP, socket.IP_TOS, b"\0")]
     while True:
         with contextlib.suppress(OSError):
             sender.send(f"{NAME} udp\n".encode())
+        with contextlib.suppress(OSError):
+            sender.sendmsg([f"{NAME} udp\n".encode()], type_of_service)
         time.sleep(INTERVAL)
 
 

@@ -15,6 +15,7 @@ fails_alone() {
   [ "$(cgroup_of a)" = "$before" ]
   # The tags of its older sockets are gone too.
   ss -Htuanp --tos | grep "pid=${pids[a]}," | not grep 'class_id:0x5'
+  ss -Huanpe | grep "pid=${pids[a]}," | not grep fwmark
   all_hear_each_other
 }
 
@@ -243,6 +244,9 @@ sys.exit("a reply has passed" if select.select([datagram], [], [], 0)[0] else 0)
   for kind in hung-process dead-host hung-process dead-host; do
     playdead $kind 10.0.0.1:7000 --scope pid:$client --replace
   done
+  for kind in hung-process dead-host; do
+    playdead $kind 10.0.0.1:7000 --scope pid:$client --replace --at "$(date -ud '+1 second' +%FT%T.%3NZ)"
+  done
   touch replaced
   wait $client
   playdead heal
@@ -338,4 +342,41 @@ test_with_selects_a_loopback_node_that_connects_from_its_own_address() {
   hears a b stream dial udp
   release 0
   says 'misses connections that it opens from another'
+}
+
+test_a_scope_covers_an_older_udp_socket_that_sets_its_type_of_service() {
+  member b 127.0.0.1:7020
+  member a 127.0.0.1:7010 127.0.0.1:7020
+  hears b a udp
+  hold dead-host 127.0.0.1:7020 --scope "pid:${pids[a]}"
+  hears_nothing b a
+  release 0
+}
+
+# tier: slow
+test_a_process_fails_beside_a_slow_one() {
+  three_on_loopback 127.0.0.1
+  daemon slow.log "$PLAYDEAD" slow 127.0.0.1:7020 --delay 5ms
+  eventually grep active slow.log
+  for kind in dead-process hung-process; do fails_alone $kind 127.0.0.1:7010; done
+}
+
+# dockerd creates one inside a container. It lists no processes, and a new child of it accepts none.
+# tier: slow
+test_a_process_in_a_threaded_cgroup_fails_alone() {
+  local domain
+  domain=$(findmnt -nt cgroup2 -o TARGET | sed -n 1p)/playdead-test-$RANDOM$RANDOM
+  echo "$domain" >>"$ISOLATE_CGROUPS"
+  mkdir -p "$domain/threaded"
+  echo threaded >"$domain/threaded/cgroup.type"
+  printf '#!/bin/sh\necho $$ >%s/threaded/cgroup.procs\nexec "$@"\n' "$domain" >/run/bin/threaded
+  chmod +x /run/bin/threaded
+  as=threaded three_on_loopback 127.0.0.1
+  kill -USR1 "${pids[a]}"
+  eventually sh -c 'ss -Hltn sport = :7011 | grep .'
+
+  fails_alone dead-process 127.0.0.1:7010
+  says 127.0.0.1:7011
+  fails_alone hung-process 127.0.0.1:7010
+  prints_nothing find "$domain" -name 'playdead-scope-*'
 }

@@ -3,4 +3,4 @@
 mod dnat;
 mod masquerade;
 
-testkit::shell_modules!(twins, upstream);
+testkit::shell_modules!(published, twins, upstream);

@@ -192,3 +192,78 @@ test_an_idle_etcd_does_not_test_itself() {
   done
   ends 0 playdead dead-process --netns n1 :2379 --require-hits -- sh -c '! curl -s 10.0.0.1:2379/health'
 }
+
+# It listens only on 127.0.0.1, and redials itself at both addresses of localhost.
+# tier: slow
+test_an_etcd_that_redials_itself_at_another_address_does_not_test_itself() {
+  ip link set lo up
+  printf '127.0.0.1 localhost\n::1 localhost\n' >hosts
+  mount --bind hosts /etc/hosts
+  daemon etcd.log etcd --data-dir /run/etcd
+  eventually curl -sf 127.0.0.1:2379/v3/kv/range -d '{"key":"YQ=="}'
+  ends 3 playdead dead-process "pid:$daemon_pid" --require-hits -- sleep 4
+  says 'that a program caused or noticed'
+}
+
+test_a_dead_servers_own_connects_and_datagrams_are_no_hits() {
+  client_and_server
+  tell client 'serve(80); udp = bind("10.0.0.1", socket.SOCK_DGRAM)'
+  for kind in dead-process hung-process; do
+    hold $kind 10.0.0.2:80 --netns n2
+    tell server "contact('10.0.0.1', socket.SOCK_STREAM); contact('10.0.0.1', socket.SOCK_DGRAM)"
+    is_untested
+    says 'that a program caused or noticed'
+  done
+
+  hold dead-process 10.0.0.2:80 --netns n1 --connects-to 80
+  tell server "contact('10.0.0.1', socket.SOCK_STREAM)"
+  is_untested
+  says 'that a program caused or noticed'
+}
+
+# leave_server_retransmitting ADDRESS: the client is gone, and the server has not learned of that.
+leave_server_retransmitting() {
+  tell client "c = connect('$1'); wait(0.1)"
+  playdead dead-host 10.0.0.1 --netns n2 --name earlier
+  tell client 'abort(c)'
+  tell server 'accepted[-1].sendall(b"late"); wait(0.3)'
+}
+
+test_data_for_an_earlier_client_is_no_hit_of_a_partition_through_a_router() {
+  client_and_server
+  sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.{all,br0}.send_redirects=0
+  ip -n n1 route add 10.0.0.2 via 10.0.0.254
+  ip -n n2 route add 10.0.0.1 via 10.0.0.254
+  nodes 2
+  leave_server_retransmitting 10.0.0.2
+  hold partition n1 n2 --nodes nodes.toml
+  playdead heal earlier --netns n2
+  eventually has_raw_counts --netns n1
+  is_untested
+
+  hold partition n1 n2 --nodes nodes.toml
+  tell client "try_to_connect('10.0.0.2')"
+  release 0
+}
+
+test_data_for_an_earlier_client_is_no_hit_on_a_host_with_nat() {
+  client_and_server
+  ip -n n1 route add 10.9.9.9 dev eth0
+  ip netns exec n1 nft 'add table ip engine; add chain ip engine out { type nat hook output priority -100; }
+    add rule ip engine out ip daddr 10.9.9.9 dnat to 10.0.0.2'
+  for address in 10.0.0.2 10.9.9.9; do
+    leave_server_retransmitting $address
+    hold dead-host 10.0.0.2:80 --netns n1
+    playdead heal earlier --netns n2
+    eventually has_raw_counts --netns n1
+    is_untested
+
+    tell client "s = Session(); c = connect('$address'); s.inject('dead-host', '10.0.0.2:80'); wait(); s.end('untested')"
+    tell client "abort(c); c = connect('$address')"
+    hold dead-host 10.0.0.2:80 --netns n1
+    tell server 'accepted[-1].sendall(b"event"); wait(0.05)'
+    release 0
+    says "tested: hit by python3 (pid ${pids[client]})"
+    tell client 'abort(c)'
+  done
+}

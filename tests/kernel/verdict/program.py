@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import select  # noqa: F401 - The tests' statements use it.
 import socket
 import struct
 import subprocess

@@ -6,7 +6,7 @@ source "$TESTS/kernel/verdict/programs.sh"
 
 is_tested_by_client() {
   release
-  says "was hit by python3 (pid ${pids[client]})"
+  says "tested: hit by python3 (pid ${pids[client]})"
 }
 
 # tier: slow
@@ -77,7 +77,7 @@ test_a_close_is_seen_in_playdeads_own_namespace() {
   hold dead-process 10.0.0.2:80 --netns n2
   tell outside 'read_end(c)'
   release
-  says "was hit by python3 (pid ${pids[outside]})"
+  says "tested: hit by python3 (pid ${pids[outside]})"
 }
 
 # tier: slow
@@ -209,7 +209,7 @@ test_a_client_behind_a_proxy_counts_and_the_proxy_is_named() {
   hold dead-host 10.0.0.2 --netns n3
   tell client 'c.sendall(b"request"); wait(0.1)'
   release
-  says "was hit by python3 (pid ${pids[proxy]})"
+  says "tested: hit by python3 (pid ${pids[proxy]})"
 }
 
 # tier: slow
@@ -221,7 +221,7 @@ test_heartbeats_count() {
   for fault in 'dead-host n1' 'hung-process n2:2380 --node n2' 'partition n1 n2,n3'; do
     # shellcheck disable=SC2086 # A subcommand and its arguments.
     ends 0 playdead $fault --nodes nodes.toml --require-hits -- sleep 2
-    says 'was hit by'
+    says 'tested: hit by'
   done
 }
 
@@ -261,11 +261,12 @@ test_hush_counts_only_if_the_server_has_stopped() {
   kill -KILL $server
   eventually not test -e /proc/$server
   release
-  says "was hit by python3 (pid ${pids[watcher]})"
+  says "tested: hit by python3 (pid ${pids[watcher]})" 'the only evidence is a suppressed close'
 
   for scope in '' '--scope command'; do
     # shellcheck disable=SC2086 # A flag and its value.
     ends 0 playdead hush localhost:6379 --require-hits $scope -- sh -c '! timeout 0.5 redis-cli ping'
+    [[ $said != *'only evidence'* ]]
   done
 }
 
@@ -320,6 +321,45 @@ test_hush_ignores_a_refusal_at_an_address_that_a_running_server_has_not_bound() 
   done
 }
 
+test_hush_counts_only_a_refusal_from_the_time_when_the_server_was_down() {
+  ip link set lo up
+  program '' client
+  program '' server
+  local start="s = bind('127.0.0.1', socket.SOCK_STREAM); wait(0.3)" stop='s.close()'
+  local refusal="contact('::1', socket.SOCK_STREAM); wait(0.2)"
+
+  tell server "$start"
+  hold hush localhost:80
+  tell client "$refusal"
+  tell server "$stop"
+  is_untested
+
+  hold hush localhost:80
+  tell server "$start"
+  tell client "$refusal"
+  is_untested
+
+  hold hush localhost:80
+  tell server "$stop"
+  tell client "$refusal"
+  tell server "$start"
+  release 0
+}
+
+test_hush_passes_a_reply_that_shares_its_segment_with_the_fin() {
+  client_and_server
+  reply() {
+    hold_here hush "$peer:80"
+    tell client "c = connect('$host')"
+    tell server 'accepted[-1].send(b"reply", socket.MSG_MORE); accepted[-1].shutdown(socket.SHUT_WR)'
+    tell client 'assert c.recv(9) == b"reply"; assert not select.select([c], [], [], 0.05)[0]; abort(c)'
+    is_untested
+  }
+  # The client's namespace has no connection by which to find the server.
+  tell client "idle = [connect('10.0.0.2'), connect('fd00::2')]"
+  each_view reply
+}
+
 # stop_server_after CODE CLIENT SERVER CLIENT: under hush, runs the statements in turn, and then stops the listener.
 stop_server_after() {
   tell server "listener = bind('$host', socket.SOCK_STREAM)"
@@ -347,10 +387,10 @@ test_hush_counts_a_stopped_servers_fin_only_if_the_client_has_waited() {
     stop_server_after 3 'wait(0.1); c.close()' 'read_end(a); a.close()' pass
     stop_server_after 3 pass 'a.shutdown(socket.SHUT_WR)' 'c.send(b"bye", socket.MSG_MORE); c.close()'
     tell server 'a.close()'
+    stop_server_after 3 pass 'a.send(b"reply", socket.MSG_MORE); a.close()' 'assert c.recv(9) == b"reply"; c.close()'
 
     # It gives up, or is still waiting.
     stop_server_after 0 pass 'a.close()' 'wait(0.2); c.close()'
-    stop_server_after 0 pass 'a.send(b"reply", socket.MSG_MORE); a.close()' 'c.close()'
     stop_server_after 0 pass 'a.close()' pass
     stop_server_after 0 'c.shutdown(socket.SHUT_WR)' 'read_end(a); a.close()' pass
   }

@@ -64,11 +64,6 @@ impl HeldFault {
         self.handle.has_ended()
     }
 
-    pub(super) fn counts(&self, evidence: &FaultEvidence) -> String {
-        let dropped = evidence.dropped.map(|dropped| format!(", and dropped {}", dropped.total())).unwrap_or_default();
-        format!("{} matched {}{dropped}", self.name, evidence.hits().unwrap_or_default())
-    }
-
     /// The report of a flap, or the final JSON document of a slow or scoped fault. Empty for other faults.
     pub(super) fn final_report(&self, healed: &HealedFault, schedule: Option<FlapSchedule>, json: bool) -> String {
         let flapping = healed.flap.as_ref().zip(schedule);

@@ -14,10 +14,10 @@ use super::held::HeldFault;
 use super::notes::NotePrinter;
 use crate::cli::args::CommitArgs;
 use crate::cli::child::Command;
-use crate::cli::{out, privileges, start_time};
+use crate::cli::{logging, out, privileges, start_time};
 use crate::cluster::Cluster;
 use crate::fault::{HitCheck, Lifetime, Note, time};
-use crate::inject::{Cause, FaultEvidence, FaultHandle, FlapEvent, Injected, Sockets};
+use crate::inject::{Cause, FaultHandle, FlapEvent, HealedFault, Injected, Sockets};
 use crate::linux::process::signals::{Signals, WAKE, is_terminating, signal_own_process};
 use crate::ops::{Credentials, Executor, Injection, PrepareOptions, Prepared, Subject, TargetSelector};
 use crate::render::fault::HeldUntil;
@@ -85,9 +85,10 @@ impl<'a> Invocation<'a> {
         }
 
         fault.wait(&mut signals);
-        let evidence = self.report_end(&mut fault)?;
+        let evidence = self.report_end(&mut fault)?.evidence;
+        out::notes(&Vec::from_iter(evidence.describe_witnesses(&fault.name)));
         if evidence.dropped.is_some() && !self.json {
-            self.print(&format!("{}\n", fault.counts(&evidence)))?;
+            self.print(&format!("{} {}\n", fault.name, render::verdict::counts(&evidence)))?;
         }
         // Without a command there is no test to fail, and healing is the usual end. Only playdead's own failure counts.
         Ok(if evidence.has(Cause::Lapsed) { 3.into() } else { ExitCode::SUCCESS })
@@ -191,14 +192,16 @@ impl<'a> Invocation<'a> {
     }
 
     /// Heals the fault if that is still to do, and prints its report. Fails if it could not be healed.
-    pub(super) fn report_end(&self, fault: &mut HeldFault) -> Result<FaultEvidence> {
+    pub(super) fn report_end(&self, fault: &mut HeldFault) -> Result<HealedFault> {
         let mut healed = fault.handle.heal();
         // COMMAND may have outlasted the fault.
         healed.evidence.count_noticed_closes();
 
-        out::notes(&Vec::from_iter(healed.evidence.describe_witnesses(&fault.name)));
-        self.notes.at_end(healed.final_notes(&fault.name));
-        self.print(&fault.final_report(&healed, self.injection.flap, self.json))?;
+        self.notes.at_end(&healed, &fault.name);
+        // The verdict of a COMMAND sums up its flap.
+        if self.command.is_none() || self.json || logging::is_verbose() {
+            self.print(&fault.final_report(&healed, self.injection.flap, self.json))?;
+        }
         if !healed.evidence.early_ends.is_empty() {
             out::warnings(&healed.evidence.problems(&fault.name));
         }
@@ -210,7 +213,7 @@ impl<'a> Invocation<'a> {
             }
             checked => checked?,
         }
-        Ok(healed.evidence)
+        Ok(healed)
     }
 }
 

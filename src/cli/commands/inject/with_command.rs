@@ -1,5 +1,6 @@
 //! Runs COMMAND with a fault that may begin later (`--after`) and end earlier (`--for`) than the command.
 
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -9,12 +10,16 @@ use signal_hook::low_level::siginfo::Origin;
 use super::held::HeldFault;
 use super::invocation::Invocation;
 use crate::cli::child::{Command, Running};
-use crate::cli::out;
 use crate::cli::privileges::is_other_namespace;
+use crate::cli::{logging, out};
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND};
-use crate::inject::{Cause, EarlyEnd, FaultEvidence, Verdict};
+use crate::inject::{Cause, EarlyEnd, FaultEvidence, HealedFault, Verdict};
 use crate::linux::process::signals::{CTRL_C_CODE, Signals, is_terminating, is_wake};
 use crate::render::fault::HeldUntil;
+use crate::render::verdict::{counts, tested};
+
+const NO_CAPABILITIES: &str =
+    "COMMAND ran as root without capabilities; if it failed with \"Operation not permitted\", add --privileged";
 
 impl Invocation<'_> {
     pub(super) fn run_command(&self, command: &Command) -> Result<ExitCode> {
@@ -70,24 +75,42 @@ impl Invocation<'_> {
         };
 
         let healed = fault.handle.heal();
-        if healed.errors.is_empty() && exit.is_none() && !is_reported {
+        let is_watched = io::stderr().is_terminal() || logging::is_verbose();
+        if healed.errors.is_empty() && exit.is_none() && !is_reported && is_watched {
             out::note(&format!("healed {}; waiting for the command to exit", fault.name));
         }
         let code = running.wait(&mut signals, |_| {})?;
 
-        let evidence = self.report_end(&mut fault)?;
-        if evidence.hits().is_some_and(|packets| packets.total() > 0) {
-            out::error(&fault.counts(&evidence));
-        }
-        // A command that could not be started explains the missing hits.
-        if evidence.verdict() == Verdict::Untested && !matches!(code, NOT_EXECUTABLE | NOT_FOUND) {
-            out::warnings(&evidence.explain(&fault.name));
-            self.note_command_outside();
-        }
-        if !matches!(code, 0 | CTRL_C_CODE) || evidence.verdict() != Verdict::Tested {
+        let healed = self.report_end(&mut fault)?;
+        self.report_verdict(&fault.name, &healed, code);
+        Ok(self.exit_code(code, &healed.evidence))
+    }
+
+    /// `code` is the command's exit code.
+    fn report_verdict(&self, name: &str, healed: &HealedFault, code: u8) {
+        let evidence = &healed.evidence;
+        let has_failed = !matches!(code, 0 | CTRL_C_CODE);
+        if has_failed || evidence.verdict() != Verdict::Tested {
             self.notes.after_failure();
         }
-        Ok(self.exit_code(code, &evidence))
+
+        match evidence.verdict() {
+            Verdict::Tested => out::error(&tested(healed, self.injection.scope())),
+            // A command that could not be started explains the missing hits.
+            Verdict::Untested if matches!(code, NOT_EXECUTABLE | NOT_FOUND) => {}
+            Verdict::Untested => {
+                out::warnings(&evidence.explain(name));
+                self.note_command_outside();
+                if has_failed && self.command.as_ref().is_some_and(Command::is_root_without_capabilities) {
+                    out::note(NO_CAPABILITIES);
+                }
+            }
+            Verdict::EndedEarly | Verdict::Lost => {
+                if evidence.hits().is_some_and(|packets| packets.total() > 0) {
+                    out::error(&format!("{name} {}", counts(evidence)));
+                }
+            }
+        }
     }
 
     fn note_command_outside(&self) {

@@ -109,7 +109,7 @@ impl Closer<'_> {
         }
 
         let mut endings = endings::select(&snapshot, fault, self.mode, &peer_sockets, &connections)?;
-        self.remove_spared(&mut endings, &connections);
+        self.remove_spared(&mut endings, &connections)?;
         let has_reset_any = self.repeat_missed_resets(&endings, &connections)?;
         self.remove_seen(&mut endings);
         self.remove_keyed(&mut endings, &connections);
@@ -167,22 +167,23 @@ impl Closer<'_> {
                 snapshot,
                 &fault.peers,
                 &facts.here,
-                &moved.with_forked(&self.plan.peer_pids),
+                &moved.with_forked(&self.plan.peer_pids)?,
             ),
             None => Ok(processes::find(snapshot, &fault.peers, &facts.here)?.sockets),
         }
     }
 
-    fn remove_spared(&self, endings: &mut Vec<Ending>, connections: &[Socket]) {
+    fn remove_spared(&self, endings: &mut Vec<Ending>, connections: &[Socket]) -> Result<()> {
         if self.plan.facts.spares_proxy() {
             endings.retain(|ending| !is_redirected(ending));
         }
         if let Some(program) = &self.plan.program {
-            let inodes = program.socket_inodes();
+            let inodes = program.socket_inodes()?;
             let own = connections.iter().filter(|socket| inodes.contains(&socket.inode));
             let own: HashSet<_> = own.map(Socket::ends).collect();
             endings.retain(|ending| own.contains(&clients_ends(ending)));
         }
+        Ok(())
     }
 
     fn remove_seen(&mut self, endings: &mut Vec<Ending>) {

@@ -56,12 +56,12 @@ impl Closed {
     pub(crate) fn gaps(&self) -> Vec<Note> {
         let mut gaps = Vec::new();
         if let Some(count) = connections(self.challenged) {
-            gaps.push(Note::gap(format!(
+            gaps.push(Note::difference(format!(
                 "the peer did not respond on {count}; clients received an out-of-window segment before the close"
             )));
         }
         if let Some(count) = connections(self.guessed) {
-            gaps.push(Note::gap(format!(
+            gaps.push(Note::difference(format!(
                 "closed {count} with FIN; a real crash sends RST if data is unread, which is visible only on the \
                  peer's host"
             )));

@@ -165,8 +165,9 @@ fn find_scope_exit(scope: &ResolvedScope) -> Option<Finding> {
     let ProgramScope::Pid(pid) = scope.program else { return None };
     let name = cgroup_name(scope)?;
     let cgroups = Cgroup::root()?.descendants();
-    let has_members = cgroups.iter().any(|cgroup| cgroup.name() == name && !cgroup.members().is_empty());
-    (!has_members).then(|| Finding::Harmless(format!("process {pid} has exited")))
+    let mut own = cgroups.iter().filter(|cgroup| cgroup.name() == name);
+    let is_empty = own.all(|cgroup| cgroup.members().is_ok_and(|members| members.is_empty()));
+    is_empty.then(|| Finding::Harmless(format!("process {pid} has exited")))
 }
 
 /// Nodes that run now, but that a partition has left out because they were stopped.

@@ -117,7 +117,9 @@ impl<'a> CheckedFault<'a> {
 
     fn stopped_traffic(self, snapshot: &Snapshot) -> Result<StoppedTraffic<'a>> {
         let mut stopped = StoppedTraffic::here(snapshot, self.fault, self.facts, self.peer_pids)?;
-        stopped.program_sockets = self.program.map(Program::socket_inodes).unwrap_or_default();
+        if let Some(program) = self.program {
+            stopped.program_sockets = program.socket_inodes()?;
+        }
         Ok(stopped)
     }
 }

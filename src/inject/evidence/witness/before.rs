@@ -2,19 +2,21 @@
 //!
 //! A scheduled commit does all of this before it waits for its time, because a listing would make the commit late.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use super::judge::{Flow, SocketTable};
+use super::judge::{Flow, NatedFlows, SocketTable};
 use super::read;
 use crate::fault::{HitCheck, Kind};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::{FaultPlan, FaultPlans};
 
-/// The sockets of one namespace before its rules are committed.
+/// The sockets of one namespace before its rules are committed. See [`AtStart`](super::judge::AtStart) for the fields.
+#[derive(Default)]
 pub(in crate::inject) struct BeforeCommit {
-    /// See [`AtStart::live_senders`](super::judge::AtStart::live_senders).
     pub(super) live_senders: HashSet<Flow>,
+    pub(super) written_before_wait: HashMap<Flow, u64>,
+    pub(super) nated: NatedFlows,
 }
 
 impl BeforeCommit {
@@ -23,12 +25,17 @@ impl BeforeCommit {
         let mut readings = Vec::new();
         let mut wait = Duration::ZERO;
         for (plan, _) in plans {
+            let mut reading = Self::default();
             let waits_for_acks = plan.fault.hit_check == HitCheck::Required;
-            let sockets = if waits_for_acks || can_reset(plan) { list(plan) } else { SocketTable::default() };
-            if waits_for_acks {
-                wait = wait.max(sockets.time_until_acknowledged(&plan.fault));
+            if waits_for_acks || can_reset(plan) {
+                let sockets = reading.update(plan);
+                if waits_for_acks {
+                    reading.written_before_wait = sockets.unacknowledged();
+                    wait = wait.max(sockets.time_until_acknowledged(&plan.fault));
+                    wait = wait.max(reading.nated.time_until_acknowledged(&plan.fault));
+                }
             }
-            readings.push(Self::of(plan, &sockets));
+            readings.push(reading);
         }
         if wait.is_zero() {
             return readings;
@@ -37,14 +44,24 @@ impl BeforeCommit {
         std::thread::sleep(wait);
         for (reading, (plan, _)) in readings.iter_mut().zip(plans) {
             if can_reset(plan) {
-                *reading = Self::of(plan, &list(plan));
+                reading.update(plan);
             }
         }
         readings
     }
 
-    fn of(plan: &FaultPlan, sockets: &SocketTable) -> Self {
-        Self { live_senders: if can_reset(plan) { sockets.live_senders() } else { HashSet::new() } }
+    /// Reads the connections, and returns their sockets. The start of the search reports a listing that fails.
+    fn update(&mut self, plan: &FaultPlan) -> SocketTable {
+        if !plan.has_rules() {
+            return SocketTable::default();
+        }
+        let surroundings = Surroundings::of(plan);
+        let sockets = read::sockets(&surroundings).unwrap_or_default();
+        self.nated = read::nated_flows(plan, &surroundings.target).unwrap_or_default();
+        if can_reset(plan) {
+            self.live_senders = sockets.live_senders();
+        }
+        sockets
     }
 }
 
@@ -52,12 +69,4 @@ impl BeforeCommit {
 fn can_reset(plan: &FaultPlan) -> bool {
     let resets = matches!(plan.fault.kind, Kind::DeadProcess(_) | Kind::Rebooted | Kind::Unreachable(_));
     resets && plan.fault.hit_check.is_judged()
-}
-
-/// The start of the search reports sockets that cannot be listed.
-fn list(plan: &FaultPlan) -> SocketTable {
-    if !plan.has_rules() {
-        return SocketTable::default();
-    }
-    read::sockets(&Surroundings::of(plan)).unwrap_or_default()
 }

@@ -34,7 +34,7 @@ impl UnreadCloses {
         for client in ended_clients {
             let pid = client.process.pid;
             let namespace = NetNs::id_at(&NetNs::path_of_pid(pid));
-            if client.has_closed_any(&held_sockets(pid)) || has_used_any(&client) {
+            if has_used_any(&client) {
                 witnesses.insert(client.process.witness());
             } else if let Ok(namespace) = namespace
                 // Without the sockets at the heal, no connection could be recognized as new.

@@ -9,13 +9,16 @@
 //! | after the commit, before any connection is closed | [`BeforeCommit::start_search`] | [`WitnessSearch`] |
 //! | while the rules exist | [`WitnessSearch::read_recording`] | [`Recording`] |
 //! | at any later time | [`WitnessSearch::judge`] | [`Witnesses`] |
+//! | after the heal | [`WitnessSearch::finish`] | |
 
 mod before;
+mod client_watch;
 mod ended_clients;
 mod judge;
 mod name;
 mod processes;
 mod read;
+mod server_watch;
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -27,7 +30,7 @@ pub(crate) use self::ended_clients::UnreadCloses;
 pub(in crate::inject) use self::judge::{Activity, Recording};
 use self::judge::{AtStart, Observations};
 pub(crate) use self::name::Witness;
-use crate::fault::Kind;
+use self::read::Started;
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
 use crate::linux::netlink::nft::Nft;
@@ -37,6 +40,8 @@ use crate::linux::thread::lock;
 #[derive(Default)]
 pub(in crate::inject) struct Witnesses {
     pub(super) hit_by: BTreeSet<Witness>,
+    /// See [`FaultEvidence::only_dropped_close`](super::verdict::FaultEvidence::only_dropped_close).
+    pub(super) only_dropped_close: bool,
     pub(super) unread_closes: UnreadCloses,
     /// Set if the sockets could not be listed.
     pub(super) gap: Option<String>,
@@ -45,8 +50,8 @@ pub(in crate::inject) struct Witnesses {
 /// The search for witnesses of a fault in one namespace. The default finds none.
 #[derive(Default)]
 pub(in crate::inject) struct WitnessSearch {
-    /// `None` if the fault gets no verdict.
-    start: Option<Result<AtStart, String>>,
+    /// `None` if the fault gets no verdict, or the search has finished.
+    started: Mutex<Option<Result<Started, String>>>,
     /// The witnesses that earlier readings have found. Their processes may have exited since.
     found: Mutex<BTreeSet<Witness>>,
 }
@@ -62,8 +67,10 @@ impl BeforeCommit {
         if !plan.has_rules() || !plan.fault.hit_check.is_judged() {
             return WitnessSearch::default();
         }
-        let start = read::start(plan, surroundings, activity, self.live_senders);
-        WitnessSearch { start: Some(start.map_err(|error| describe_failure(&error))), found: Mutex::default() }
+        let Self { live_senders, written_before_wait, nated } = self;
+        let known = AtStart { activity, live_senders, written_before_wait, nated, ..AtStart::default() };
+        let started = read::start(plan, surroundings, known).map_err(|error| describe_failure(&error));
+        WitnessSearch { started: Mutex::new(Some(started)), found: Mutex::default() }
     }
 }
 
@@ -87,20 +94,20 @@ impl WitnessSearch {
             read::add_tables(&mut recording, companion, &Nft::open(&companion.place.ns)?)?;
         }
 
-        if plan.fault.kind == Kind::Hush
-            && !recording.closes.is_empty()
-            && let Some(Ok(start)) = &self.start
-        {
-            recording.before_heal = read::before_heal(plan, &start.listeners)?;
+        if let Some(Ok(Started { servers: Some(servers), .. })) = &*lock(&self.started) {
+            recording.listeners = servers.history()?;
+            if !recording.closes.is_empty() {
+                recording.before_heal = read::before_heal(plan, servers)?;
+            }
         }
         Ok(recording)
     }
 
     /// Finds the witnesses. This may read the descriptors of all processes, so a heal removes the rules first.
     pub(in crate::inject) fn judge(&self, plan: &FaultPlan, recording: &Recording) -> Witnesses {
-        let judged = match &self.start {
+        let judged = match &*lock(&self.started) {
             None => return Witnesses::default(),
-            Some(Ok(start)) => judge_with_sockets(plan, start, recording).map_err(|error| describe_failure(&error)),
+            Some(Ok(started)) => judge_with_sockets(plan, started, recording).map_err(|error| describe_failure(&error)),
             Some(Err(gap)) => Err(gap.clone()),
         };
         let mut witnesses = judged.unwrap_or_else(|gap| Witnesses {
@@ -109,23 +116,32 @@ impl WitnessSearch {
             ..Witnesses::default()
         });
 
-        let mut found = lock(&self.found);
-        found.append(&mut witnesses.hit_by);
-        witnesses.hit_by.clone_from(&found);
+        // Better evidence than a dropped close may follow, so `known` must not end the search.
+        if !witnesses.only_dropped_close {
+            let mut found = lock(&self.found);
+            found.append(&mut witnesses.hit_by);
+            witnesses.hit_by.clone_from(&found);
+        }
         witnesses
+    }
+
+    /// Stops collecting evidence, which keeps other namespaces alive.
+    pub(in crate::inject) fn finish(&self) {
+        *lock(&self.started) = None;
     }
 }
 
-fn judge_with_sockets(plan: &FaultPlan, start: &AtStart, recording: &Recording) -> Result<Witnesses> {
+fn judge_with_sockets(plan: &FaultPlan, started: &Started, recording: &Recording) -> Result<Witnesses> {
+    let start = &started.start;
     if recording.is_empty() && start.clients.is_empty() {
         return Ok(Witnesses::default());
     }
-    let end = read::end(plan, start, recording)?;
+    let end = read::end(plan, started, recording)?;
     let judgement = Observations { fault: &plan.fault, start, recording, end: &end }.judge();
 
     let mut hit_by = judgement.witnesses;
     let unread_closes = UnreadCloses::examine(judgement.ended_clients, &mut hit_by);
-    Ok(Witnesses { hit_by, unread_closes, gap: None })
+    Ok(Witnesses { hit_by, only_dropped_close: judgement.only_dropped_close, unread_closes, gap: None })
 }
 
 fn describe_failure(error: &anyhow::Error) -> String {

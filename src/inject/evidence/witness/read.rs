@@ -1,22 +1,31 @@
 //! Reads the judge's input from the kernel. Whether something is a hit is decided only in `judge`.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::judge::{Activity, AtEnd, AtStart, BeforeHeal, Flow, Listeners, Observations, Recording, SocketTable};
+use super::client_watch::ClientWatch;
+use super::judge::{AtEnd, AtStart, BeforeHeal, Flow, NatedFlows, Observations, Recording, SocketTable};
 use super::processes::find_processes;
-use crate::fault::{Fault, HitCheck, Kind, is_single};
+use super::server_watch::ServerWatch;
+use crate::fault::{Fault, HitCheck, Kind};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::read::survey::elements;
-use crate::linux::namespaces;
 use crate::linux::netlink::nft::Nft;
-use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::{Snapshot, WantedPeer};
-use crate::nft::{Recorded, read_address};
+use crate::nft::{Recorded, Set, read_address};
+
+/// The start of a search, and what has collected evidence since.
+pub(super) struct Started {
+    pub(super) start: AtStart,
+    clients: ClientWatch,
+    /// Only for `hush`.
+    pub(super) servers: Option<ServerWatch>,
+}
 
 /// The sockets of the target and its linked peers.
 pub(super) fn sockets(surroundings: &Surroundings) -> Result<SocketTable> {
@@ -28,42 +37,61 @@ pub(super) fn sockets(surroundings: &Surroundings) -> Result<SocketTable> {
     Ok(table)
 }
 
-/// Also reads the other ends of the peers' sockets. A test's client is usually in playdead's own namespace. Searching
-/// the others takes milliseconds each, which is worth it only if hits are required.
-fn sockets_with_clients(fault: &Fault, surroundings: &Surroundings) -> Result<SocketTable> {
-    let mut table = sockets(surroundings)?;
+/// Adds the other ends of the peers' sockets, and returns the namespaces that it has searched. A test's client is usually in
+/// playdead's `own` namespace. Searching the others takes milliseconds each, which is worth it only if hits are required.
+fn add_clients<'a>(
+    table: &mut SocketTable,
+    fault: &Fault,
+    target: &Snapshot,
+    own: &'a NetNs,
+) -> Result<Vec<Snapshot<'a>>> {
+    let mut searched = Vec::new();
     if !table.missing_clients(fault).is_empty() {
-        table.add_other_ends(Snapshot::of(&NetNs::current()?).tcp_sockets().unwrap_or_default());
+        let snapshot = Snapshot::of(own);
+        table.add_other_ends(snapshot.tcp_sockets().unwrap_or_default());
+        searched.push(snapshot);
     }
 
     if fault.hit_check == HitCheck::Required {
         let missing = table.missing_clients(fault).into_iter();
         let wanted = missing.map(|(host, ends)| WantedPeer::new(host.into(), ends)).collect();
-        for located in surroundings.target.locate(wanted)? {
+        for located in target.locate(wanted)? {
             table.add_other_ends(located.snapshot.tcp_sockets().unwrap_or_default());
+            searched.push(located.snapshot);
         }
     }
+    Ok(searched)
+}
+
+fn sockets_with_clients(fault: &Fault, surroundings: &Surroundings) -> Result<SocketTable> {
+    let mut table = sockets(surroundings)?;
+    add_clients(&mut table, fault, &surroundings.target, &NetNs::current()?)?;
     Ok(table)
 }
 
-pub(super) fn start(
-    plan: &FaultPlan,
-    surroundings: &Surroundings,
-    activity: Activity,
-    live_senders: HashSet<Flow>,
-) -> Result<AtStart> {
+pub(super) fn nated_flows(plan: &FaultPlan, target: &Snapshot) -> Result<NatedFlows> {
+    if !plan.facts.translates {
+        return Ok(NatedFlows::default());
+    }
+    Ok(NatedFlows::of(target.tracked()?))
+}
+
+/// `known` has the fields that were read before the commit.
+pub(super) fn start(plan: &FaultPlan, surroundings: &Surroundings, known: AtStart) -> Result<Started> {
     let fault = &plan.fault;
     let target = &surroundings.target;
-    let sockets = sockets_with_clients(fault, surroundings)?;
+    let own = NetNs::current()?;
+    let mut sockets = sockets(surroundings)?;
+    let searched = add_clients(&mut sockets, fault, target, &own)?;
+
     let mut start = AtStart {
-        activity,
         is_behind_nat: plan.facts.translates,
-        live_senders,
         clients: sockets.clients(fault),
         sockets,
         addresses: target.ips()?.into_iter().collect(),
-        ..AtStart::default()
+        ..known
     };
+    start.nated.extend(nated_flows(plan, target)?);
     for peer in surroundings.linked_peers()? {
         start.linked_addresses.extend(peer.ips().unwrap_or_default());
     }
@@ -71,73 +99,48 @@ pub(super) fn start(
     if !start.clients.is_empty()
         && let Some(program) = &plan.program
     {
-        let inodes = program.socket_inodes();
+        let inodes = program.socket_inodes()?;
         start.clients.retain(|_, inode| inodes.contains(inode));
     }
     if !plan.peer_pids.iter().any(|pid| target.processes().own_ancestors().contains(pid)) {
         start.server_sockets.clone_from(&plan.peer_sockets);
     }
+
+    let mut clients = ClientWatch::default();
+    let mut servers = None;
     if fault.kind == Kind::Hush {
-        start.listeners = listeners(fault, target, &start)?;
+        servers = Some(ServerWatch::start(fault, target, &start)?);
+    } else {
+        let others: Vec<_> = surroundings.linked_peers()?.iter().chain(&searched).collect();
+        clients = ClientWatch::start(&start, target, &others)?;
     }
 
-    let mut inodes: HashSet<_> = start.listeners.inodes().into_iter().collect();
     if fault.hit_check == HitCheck::Required {
-        inodes.extend(start.clients.values());
+        let inodes = start.clients.values().copied().collect();
+        start.processes = find_processes(target.processes(), inodes, &plan.peer_pids);
     }
-    start.processes = find_processes(target.processes(), inodes, &plan.peer_pids);
-    start.listeners.keep_visible(&start.processes);
-    Ok(start)
+    Ok(Started { start, clients, servers })
 }
 
-/// The clients' connections identify the namespaces of the peers.
-fn listeners(fault: &Fault, target: &Snapshot, start: &AtStart) -> Result<Listeners> {
-    let mut wanted = Vec::new();
-    for peer in fault.peers.iter().filter(|peer| peer.is_named() && is_single(&peer.net)) {
-        let address = peer.net.addr();
-        if !start.is_local(address) {
-            let flows = start.clients.keys().filter(|flow| flow.destination.ip() == address);
-            wanted.push(WantedPeer::new(peer.net, flows.map(|flow| (flow.destination, flow.source))));
-        }
-    }
-
-    let mut listeners = Listeners::default();
-    add_listeners(&mut listeners, fault, target)?;
-    for located in target.locate(wanted)? {
-        if add_listeners(&mut listeners, fault, &located.snapshot).is_ok() {
-            listeners.namespaces.insert(located.snapshot.ns()?.id()?);
-        }
-    }
-    Ok(listeners)
+pub(super) fn before_heal(plan: &FaultPlan, servers: &ServerWatch) -> Result<BeforeHeal> {
+    Ok(BeforeHeal::new(&servers.connections()?, sockets_with_clients(&plan.fault, &Surroundings::of(plan))?))
 }
 
-fn add_listeners(listeners: &mut Listeners, fault: &Fault, namespace: &Snapshot) -> Result<()> {
-    let has_peers_port = |listener: &Served| fault.peers.iter().any(|peer| peer.includes_port(listener.at.port()));
-    listeners.add(fault, &namespace.endpoints(&Protocol::ALL, has_peers_port)?, &namespace.ips()?);
-    Ok(())
-}
-
-pub(super) fn before_heal(plan: &FaultPlan, listeners: &Listeners) -> Result<BeforeHeal> {
+pub(super) fn end(plan: &FaultPlan, started: &Started, recording: &Recording) -> Result<AtEnd> {
+    let fault = &plan.fault;
+    let start = &started.start;
     let surroundings = Surroundings::of(plan);
-    let mut servers = surroundings.target.tcp_sockets()?.to_vec();
-    for id in &listeners.namespaces {
-        // The namespace may have ended with its server.
-        if let Ok(ns) = namespaces::with_id(*id) {
-            servers.extend(Snapshot::of(&ns).tcp_sockets().unwrap_or_default());
-        }
-    }
-    Ok(BeforeHeal::new(&servers, sockets_with_clients(&plan.fault, &surroundings)?))
-}
-
-pub(super) fn end(plan: &FaultPlan, start: &AtStart, recording: &Recording) -> Result<AtEnd> {
-    let surroundings = Surroundings::of(plan);
-    let sockets = sockets_with_clients(&plan.fault, &surroundings)?;
-    let has_multicast = recording.new_flows.iter().any(|flow| flow.destination.ip().is_multicast());
+    let mut sockets = sockets_with_clients(fault, &surroundings)?;
+    sockets.add_linked(&started.clients.sockets_elsewhere()?);
+    let has_multicast = recording.new_flows.keys().any(|flow| flow.destination.ip().is_multicast());
     let groups = if has_multicast { surroundings.target.multicast_groups()? } else { BTreeSet::new() };
 
     let mut end = AtEnd { sockets, groups, ..AtEnd::default() };
-    let inodes = Observations { fault: &plan.fault, start, recording, end: &end }.relevant_inodes();
+    let inodes = Observations { fault, start, recording, end: &end }.relevant_inodes();
     end.processes = find_processes(surroundings.target.processes(), inodes, &plan.peer_pids);
+
+    let vanished = Observations { fault, start, recording, end: &end }.vanished_cookies();
+    end.destroyed = started.clients.destroyed(&vanished);
     Ok(end)
 }
 
@@ -146,22 +149,41 @@ pub(super) fn add_tables(recording: &mut Recording, plan: &FaultPlan, nft: &Nft)
     for table in &plan.rules.tables {
         for set in &table.sets {
             let Some(event) = Recorded::of_set(set) else { continue };
-            for element in elements(nft, table.family, &table.name, set.name)? {
-                add_element(recording, event, &element.key);
+            let elements = elements(nft, table.family, &table.name, set.name)?;
+            let now = Instant::now();
+            for element in elements {
+                let added = now.checked_sub(age(set, element.expires_ms)).unwrap_or(now);
+                add_element(recording, event, &element.key, added);
             }
         }
     }
     Ok(())
 }
 
-fn add_element(recording: &mut Recording, event: Recorded, key: &[u8]) {
+/// The time since the rules added an element.
+fn age(set: &Set, expires_ms: Option<u64>) -> Duration {
+    match (&set.dynamic, expires_ms) {
+        (Some(dynamic), Some(left)) => dynamic.timeout.saturating_sub(Duration::from_millis(left)),
+        _ => Duration::ZERO,
+    }
+}
+
+fn add_element(recording: &mut Recording, event: Recorded, key: &[u8], added: Instant) {
     match event {
-        Recorded::NewFlow => recording.new_flows.extend(parse_flow(key)),
+        Recorded::NewFlow => add_earliest(&mut recording.new_flows, key, added),
         Recorded::Data => recording.data.extend(parse_flow(key)),
-        Recorded::Close => recording.closes.extend(parse_flow(key)),
+        Recorded::Close => add_earliest(&mut recording.closes, key, added),
         Recorded::BareAck => recording.bare_acks.extend(parse_flow(key)),
         Recorded::NeighbourRequest => recording.neighbour_requests.extend(read_address(key)),
         Recorded::HealthCheck => recording.health_checks.extend(read_address(key)),
+    }
+}
+
+/// Several tables can record the same flow.
+fn add_earliest(flows: &mut BTreeMap<Flow, Instant>, key: &[u8], added: Instant) {
+    if let Some(flow) = parse_flow(key) {
+        let earliest = flows.entry(flow).or_insert(added);
+        *earliest = added.min(*earliest);
     }
 }
 

@@ -31,7 +31,7 @@ use crate::fault::{
 use crate::inject::netns::processes::{self, Listener, Processes, implied};
 use crate::inject::read::nftables::Nftables;
 use crate::linux::netlink::sockets::{Protocol, Socket, TcpState};
-use crate::linux::snapshot::Snapshot;
+use crate::linux::snapshot::{Service, Snapshot};
 use crate::shell;
 
 const STILL_CONNECTS: &str = "the process can still open new connections; add --connects-to PORT to block them";
@@ -100,7 +100,7 @@ impl Step<'_> {
     /// Covers the outgoing connections of the processes in this namespace.
     fn include_local(&mut self, processes: &Processes, may_move: bool) -> Result<()> {
         if matches!(self.fault.kind, Kind::Slow(_)) {
-            self.notes.push(Note::gap(NOT_SLOWED));
+            self.notes.push(Note::difference(NOT_SLOWED));
         } else if may_move && processes.lack_own_cgroup() {
             // `include_moved` fills this in.
             let program = ProgramSockets::default();
@@ -109,12 +109,7 @@ impl Step<'_> {
             self.include_unmoved(processes)?;
         }
 
-        if let Some(service) = &processes.service {
-            let peer = shell::quote(format!("unit:{service}"));
-            self.notes.push(Note::gap(format!(
-                "other processes of {service} are not affected; use the peer {peer} to include them"
-            )));
-        }
+        self.notes.extend(processes.service.as_ref().map(shared_service_note));
         include_open_connections(self.snapshot, processes, self.fault)
     }
 
@@ -257,7 +252,7 @@ impl Step<'_> {
         {
             self.facts.accept_queue = room;
         }
-        self.notes.push(Note::gap(STILL_EXECUTES));
+        self.notes.push(Note::difference(STILL_EXECUTES));
         Ok(())
     }
 
@@ -275,13 +270,22 @@ impl Step<'_> {
         let peers = peers.iter().filter(|peer| !peer.net.addr().is_loopback());
         let ports: BTreeSet<_> = peers.filter_map(|peer| peer.ports).collect();
         if !ports.is_empty() && self.explicit.is_none() {
-            self.notes.push(Note::bystander(format!(
+            self.notes.push(Note::caveat(format!(
                 "cannot see the peer's process, so all connections from its host to port {} are affected; use \
                  --connects-to to choose other ports",
                 short_list(ports)
             )));
         }
     }
+}
+
+fn shared_service_note(Service { name, is_system_unit }: &Service) -> Note {
+    let remedy = if *is_system_unit {
+        format!("use the peer {}", shell::quote(format!("unit:{name}")))
+    } else {
+        "add their ports as peers".into()
+    };
+    Note::gap(format!("other processes of {name} are not affected; {remedy} to include them"))
 }
 
 fn include_listening_ports(processes: &Processes, fault: &mut Fault) {

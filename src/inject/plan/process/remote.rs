@@ -13,7 +13,7 @@ pub(super) struct Decision {
     pub(super) blocked: BTreeSet<u16>,
     /// The process's ends of its outgoing connections to other ports.
     pub(super) own_ends: BTreeSet<SocketAddr>,
-    /// Ports that the process uses or may use, and that are not blocked.
+    /// Ports that the process uses, and that are not blocked.
     reachable: BTreeSet<u16>,
     /// Whether the fault affects an outgoing connection of the process.
     ends_connections: bool,
@@ -28,10 +28,6 @@ pub(super) fn decide(traffic: &Traffic, same_port_servers: &BTreeSet<SocketAddr>
     let callbacks = traffic.accepted.iter().map(|socket| SocketAddr::new(socket.remote.ip(), socket.local.port()));
     ports.extend(callbacks.filter(|callback| same_port_servers.contains(callback)).map(|callback| callback.port()));
     let blocked = &ports - &traffic.others.iter().map(|socket| socket.remote.port()).collect();
-    // Without any known port, the same port on another server is the most likely way back into a cluster.
-    if ports.is_empty() {
-        ports.extend(same_port_servers.iter().map(SocketAddr::port));
-    }
     let own_ends = own_ends(traffic, |port| blocked.contains(&port));
     Decision { reachable: &ports - &blocked, blocked, own_ends, ends_connections: !traffic.opened.is_empty() }
 }
@@ -55,7 +51,7 @@ impl Decision {
     pub(super) fn bystander_note(&self, peer: &str) -> Option<Note> {
         let ports = short_list(&self.blocked);
         (!self.blocked.is_empty()).then(|| {
-            Note::bystander(format!(
+            Note::caveat(format!(
                 "outgoing connections to port {ports} are also affected for other programs on the host of {peer}; use \
                  --connects-to to choose other ports"
             ))
@@ -98,7 +94,7 @@ mod tests {
     #[test]
     fn the_ports_in_use_replace_the_guess() {
         assert_eq!(decided("10.0.0.1:40000>10.0.0.2:5432", "", ""), ["5432", "", ""]);
-        assert_eq!(decided("", "10.0.0.1:2379>10.0.0.3:40000", ""), ["", "", "2379"]);
+        assert_eq!(decided("", "10.0.0.1:2379>10.0.0.3:40000", ""), ["", "", ""]);
     }
 
     #[test]

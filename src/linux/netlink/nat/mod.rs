@@ -1,4 +1,5 @@
-//! Reads the NAT configuration of a namespace, from nftables and from iptables-legacy.
+//! Reads the NAT configuration of a namespace, from nftables and from iptables-legacy. The same listings show whether
+//! other programs filter packets before routing.
 
 mod destinations;
 
@@ -10,10 +11,11 @@ use anyhow::{Context, Result};
 use socket2::{Domain, Socket, Type};
 
 use super::nft::Nft;
+use crate::fault::Name;
 use crate::linux::netns::NetNs;
 use crate::linux::process::rights::legacy_tables;
 use crate::nft::Family;
-use crate::nft::encode::{parse_chain, request_chains_in, request_rules};
+use crate::nft::encode::{ChainInfo, parse_chain, request_chains_in, request_rules};
 
 /// `IPT_SO_GET_INFO` and `IPT_SO_GET_ENTRIES`. IPv6 uses the same numbers and layouts.
 const GET_INFO: i32 = 64;
@@ -23,11 +25,14 @@ const INFO_SIZE: usize = 84;
 /// The size of `struct ipt_get_entries`, in which the size of the table follows the name.
 const ENTRIES_HEADER: usize = 40;
 const NAME_SIZE: usize = 32;
+/// `NF_INET_PRE_ROUTING`.
+const PREROUTING_HOOK: u32 = 0;
 
 /// The rules of every table that has a NAT chain, in the kernel's binary formats.
 #[derive(Default)]
 pub struct NatRules {
     has_tables: bool,
+    has_prerouting_filter: bool,
     rules: Vec<Vec<u8>>,
 }
 
@@ -39,14 +44,17 @@ impl NatRules {
     pub fn read(ns: &NetNs, nft: &Nft, families: &[Family]) -> Result<Self> {
         let mut found = Self::default();
         for family in families {
-            let chains = nft.list(&request_chains_in(*family), parse_chain)?.into_iter();
-            let nat_chains = chains.filter(|chain| chain.hook.as_ref().is_some_and(|hook| hook.chain_type == "nat"));
+            let chains = nft.list(&request_chains_in(*family), parse_chain)?;
+            found.has_prerouting_filter |= chains.iter().any(|chain| is_foreign_prerouting_filter(*family, chain));
+            let nat_chains =
+                chains.into_iter().filter(|chain| chain.hook.as_ref().is_some_and(|hook| hook.chain_type == "nat"));
             for table in nat_chains.map(|chain| chain.table).collect::<HashSet<_>>() {
                 found.has_tables = true;
                 found.rules.extend(nft.dump(&request_rules(*family, &table))?);
             }
         }
         let legacy = legacy_tables(ns)?.unwrap_or_default();
+        found.has_prerouting_filter |= legacy.iter().any(|name| name.ends_with(":raw") || name.ends_with(":mangle"));
         for (table, domain, level) in
             [("ip:nat", Domain::IPV4, libc::SOL_IP), ("ip6:nat", Domain::IPV6, libc::SOL_IPV6)]
         {
@@ -64,6 +72,11 @@ impl NatRules {
         self.has_tables
     }
 
+    /// Whether another program's chain can drop IP packets in the prerouting hook.
+    pub fn has_prerouting_filter(&self) -> bool {
+        self.has_prerouting_filter
+    }
+
     /// Whether a rule has the nftables `redirect` statement or the iptables `REDIRECT` target.
     pub fn redirect(&self) -> bool {
         self.contain(b"redir\0") || self.contain(b"REDIRECT\0")
@@ -72,6 +85,12 @@ impl NatRules {
     fn contain(&self, bytes: &[u8]) -> bool {
         self.rules.iter().any(|rule| rule.windows(bytes.len()).any(|window| window == bytes))
     }
+}
+
+fn is_foreign_prerouting_filter(family: Family, chain: &ChainInfo) -> bool {
+    let is_ip = matches!(family, Family::Ip | Family::Ip6 | Family::Inet);
+    let is_prerouting = chain.hook.as_ref().is_some_and(|hook| hook.number == PREROUTING_HOOK);
+    is_ip && is_prerouting && Name::of_table(&chain.table).is_none()
 }
 
 /// Reads the `nat` table of the current namespace.

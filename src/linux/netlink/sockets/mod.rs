@@ -3,6 +3,7 @@
 //! Each listing of TCP connections walks a hash table that all namespaces share, however few sockets it finds. So one
 //! listing covers both address families and every use.
 
+mod destroyed;
 mod parse;
 mod record;
 
@@ -14,6 +15,7 @@ use netlink_packet_sock_diag::{AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, Sock
 use nix::sys::socket::SockProtocol;
 use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST};
 
+pub(crate) use self::destroyed::DestroyedSockets;
 pub(in crate::linux) use self::parse::{bytes_received, bytes_written};
 pub use self::record::{Ends, Protocol, Served, Socket, TcpState, TcpTimer};
 use super::{NetlinkSocket, encode};

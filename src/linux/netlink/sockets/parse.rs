@@ -18,6 +18,7 @@ use crate::nft::encode::netlink::{HEADER, u32_at};
 // Offsets in `struct tcp_info`.
 /// The number of timeouts since the last ACK.
 const RETRANSMISSIONS: usize = 2;
+const PROBES: usize = 3;
 const WINDOW_SHIFTS: usize = 6;
 const SEGMENT_SIZE: usize = 16;
 const MS_SINCE_DATA_SENT: usize = 44;
@@ -74,6 +75,7 @@ pub(super) fn socket(message: &[u8]) -> Option<Socket> {
         has_unread_fin: has_fin && header.recv_queue > 0,
         unsent,
         is_retransmitting: byte(RETRANSMISSIONS) > 0 && !is_connecting,
+        unanswered_probes: byte(PROBES),
         timer: header.timer.as_ref().and_then(timer),
         keyed: has_keys(attributes),
         sent_window: unscaled(number(SENT_WINDOW), byte(WINDOW_SHIFTS) >> 4),

@@ -34,6 +34,8 @@ pub struct Socket {
     pub unsent: u32,
     /// Whether an ACK is overdue, so that this end repeats its data.
     pub is_retransmitting: bool,
+    /// The keepalives or window probes that this end has sent since the last ACK.
+    pub unanswered_probes: u8,
     /// The pending timer, with the time until it expires.
     pub timer: Option<(TcpTimer, Duration)>,
     /// Whether it uses MPTCP or TCP-MD5. Only its two ends have the keys that are needed to close it.
@@ -111,6 +113,7 @@ impl Socket {
             has_unread_fin: false,
             unsent: 0,
             is_retransmitting: false,
+            unanswered_probes: 0,
             timer: None,
             keyed: false,
             sent_window: 0,

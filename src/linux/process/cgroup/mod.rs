@@ -34,12 +34,14 @@ pub struct Group {
 }
 
 /// The cgroup that contains all of these processes, directly or, for a systemd unit, in its descendants. `None` if
-/// there is none, if playdead is in it too, or without cgroup v2. `has_sockets` is as for
+/// there is none, if its processes cannot be listed or include playdead, or without cgroup v2. `has_sockets` is as for
 /// [`process::are_one_program`].
 pub fn of_processes(pids: &[ProcessId], has_sockets: impl Fn(ProcessId) -> bool) -> Option<Group> {
     let cgroup = common_to(pids)?;
-    let members = cgroup.members();
-    (!members.contains(&ProcessId::own())).then_some(())?;
+    let members = cgroup.members().ok()?;
+    if members.contains(&ProcessId::own()) {
+        return None;
+    }
     let is_own = process::are_one_program(pids, &members, has_sockets);
     Some(Group { id: cgroup.id()?, level: cgroup.level(), path: cgroup.nft_path(), members, is_own })
 }
@@ -85,13 +87,18 @@ pub fn of_unit(root: &Cgroup, unit: &str) -> Result<Cgroup> {
 /// # Errors
 /// The unit does not exist or is not running.
 pub fn processes_of(unit: &str) -> Result<Vec<ProcessId>> {
-    let init = path_of(ProcessId::INIT).unwrap_or_default();
-    let is_of_unit = |pid: &ProcessId| path_of(*pid).is_some_and(|path| is_in_system_unit(&path, &init, unit));
-    let processes: Vec<_> = ProcessTable::default().pids().iter().copied().filter(is_of_unit).collect();
+    let mut processes = ProcessTable::default().pids().to_vec();
+    processes.retain(|pid| is_of_unit(*pid, unit));
     if processes.is_empty() {
         bail!(Usage(format!("system unit {unit} is not running on this host")));
     }
     Ok(processes)
+}
+
+/// Whether the process belongs to this system unit, as opposed to a user's or a container's unit of the same name.
+pub(crate) fn is_of_unit(pid: ProcessId, unit: &str) -> bool {
+    let Some(path) = path_of(pid).filter(|path| path.iter().any(|name| name == unit)) else { return false };
+    is_in_system_unit(&path, &path_of(ProcessId::INIT).unwrap_or_default(), unit)
 }
 
 /// Whether a cgroup belongs to a unit of the systemd that runs in the cgroup `init`.

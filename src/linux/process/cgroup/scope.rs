@@ -63,7 +63,11 @@ impl LockedCgroup {
                 Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::WouldBlock) => {
                     ensure!(Instant::now() < deadline, "another process has locked the cgroup {}", directory.display());
                 }
-                locked => return Ok(locked.map_err(explain)?),
+                locked => {
+                    let locked = locked.map_err(explain)?;
+                    cgroup.make_usable().map_err(explain)?;
+                    return Ok(locked);
+                }
             }
             std::thread::sleep(RETRY_DELAY);
         }
@@ -111,7 +115,7 @@ impl LockedCgroup {
         // Writing 0 would move this process.
         let mut seen = HashSet::from([ProcessId::NONE]);
         for _ in 0..MAX_ROUNDS {
-            let mut remaining = self.cgroup.processes();
+            let Ok(mut remaining) = self.cgroup.processes() else { return };
             remaining.retain(|pid| seen.insert(*pid));
             if remaining.is_empty() {
                 break;

@@ -1,11 +1,16 @@
 //! A cgroup (version 2) and its place in the hierarchy.
 
+use std::collections::{BTreeSet, HashSet};
 use std::ffi::OsStr;
 use std::fs;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result};
+
 use crate::id::ProcessId;
+use crate::linux::process::status_field;
 
 /// Where nft looks up the cgroups in its rules.
 const NFT_ROOT: &str = "/sys/fs/cgroup";
@@ -87,16 +92,58 @@ impl Cgroup {
         self.directory.strip_prefix(NFT_ROOT).unwrap_or(&self.directory).display().to_string()
     }
 
-    /// The processes directly in it. One that is outside this PID namespace is listed as [`ProcessId::NONE`].
-    pub fn processes(&self) -> Vec<ProcessId> {
-        let list = fs::read_to_string(self.directory.join("cgroup.procs")).unwrap_or_default();
-        list.lines().filter_map(|pid| pid.parse().ok()).collect()
+    /// The processes directly in it, or none if it does not exist. One that is outside this PID namespace is listed as
+    /// [`ProcessId::NONE`].
+    pub fn processes(&self) -> Result<Vec<ProcessId>> {
+        let processes = match self.read_ids("cgroup.procs") {
+            // A threaded cgroup lists only its threads.
+            Err(error) if error.kind() == ErrorKind::Unsupported => self.read_ids("cgroup.threads").map(processes_of),
+            listed => listed,
+        };
+        processes.with_context(|| format!("cannot list the processes of the cgroup {}", self.directory.display()))
     }
 
-    /// The [`processes`](Self::processes) in it or below it.
-    pub fn members(&self) -> Vec<ProcessId> {
-        self.descendants().iter().chain([self]).flat_map(Self::processes).collect()
+    fn read_ids(&self, file: &str) -> io::Result<Vec<ProcessId>> {
+        match fs::read_to_string(self.directory.join(file)) {
+            Ok(list) => Ok(list.lines().filter_map(|id| id.parse().ok()).collect()),
+            Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENODEV)) => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
     }
+
+    /// The [`processes`](Self::processes) in it or below it, each once.
+    pub fn members(&self) -> Result<Vec<ProcessId>> {
+        let mut members = Vec::new();
+        for cgroup in self.descendants().iter().chain([self]) {
+            members.extend(cgroup.processes()?);
+        }
+        // The root of threaded cgroups also lists their processes.
+        let mut seen = HashSet::new();
+        members.retain(|pid| seen.insert(*pid));
+        Ok(members)
+    }
+
+    /// Beside or beneath a threaded cgroup, a new one accepts no processes until it is threaded too.
+    pub fn make_usable(&self) -> io::Result<()> {
+        let file = self.directory.join("cgroup.type");
+        if fs::read_to_string(&file)?.trim() == "domain invalid" {
+            fs::write(file, "threaded")?;
+        }
+        Ok(())
+    }
+}
+
+/// Omits the threads that have exited.
+fn processes_of(threads: Vec<ProcessId>) -> Vec<ProcessId> {
+    let mut processes = BTreeSet::new();
+    for thread in threads {
+        if thread == ProcessId::NONE {
+            processes.insert(thread);
+        } else if let Some(process) = status_field(thread, "Tgid").and_then(|id| id.parse().ok()) {
+            processes.insert(process);
+        }
+    }
+    processes.into_iter().collect()
 }
 
 /// The path of the process's cgroup.

@@ -102,7 +102,7 @@ fn is_icmp_type(ip: Ip, number: u8) -> Stmt {
     Stmt::Is(if ip == Ip::V4 { Key::IcmpType } else { Key::Icmp6Type }, Order::Eq, vec![number])
 }
 
-pub(in super::super) fn update(set: &'static str, key: Vec<Key>) -> Stmt {
+pub(super) fn update(set: &'static str, key: Vec<Key>) -> Stmt {
     Stmt::Update(Update { set, key, timeout: IDLE_TIMEOUT, over: None })
 }
 

@@ -14,7 +14,7 @@ use std::mem::take;
 pub use self::contacts::{CONTACT_SETS, read_contact};
 pub use self::flows::UNTRACKED_COUNTER;
 use self::flows::{Sender, skip_other_segments, skip_other_segments_without_syn};
-pub(super) use self::flows::{destination, dynamic_set, update};
+pub(super) use self::flows::{destination, dynamic_set};
 pub use self::open_sockets::{OpenSocket, open_socket_sets};
 use super::hooks::on_lo;
 use super::statements::{accept, goto, is_udp, jump, opens_connection};
@@ -28,6 +28,8 @@ use crate::fault::ResolvedScope;
 
 /// The set of [`ProgramSockets::tags`](crate::fault::ProgramSockets::tags).
 const TAGS: &str = "scope_tags";
+/// The set of [`ProgramSockets::udp_ports`](crate::fault::ProgramSockets::udp_ports).
+const UDP_PORTS: &str = "scope_udp_ports";
 
 const SENT: &str = "scope_sent";
 const SENT_NATED: &str = "scope_sent_translated";
@@ -135,14 +137,18 @@ impl Compiler<'_> {
 
     /// Applies `verdict` to the program's outgoing packets.
     fn for_own_packets(&self, verdict: &Stmt) -> Vec<Rule> {
-        let is_tagged = (!self.facts.program.tags.is_empty()).then(|| Stmt::In(vec![Key::Priority], TAGS));
-        self.opened_in_cgroups().chain(is_tagged).map(|is_own| rule([is_own, verdict.clone()])).collect()
+        let is_older = self.older_socket_sets().into_iter().map(|set| Stmt::In(set.key, set.name));
+        self.opened_in_cgroups().chain(is_older).map(|is_own| rule([is_own, verdict.clone()])).collect()
+    }
+
+    fn older_socket_sets(&self) -> Vec<Set> {
+        tags::of_older_sockets([TAGS, UDP_PORTS], &self.facts.program)
     }
 
     /// Adds the sets and the counter that the rules of this module use.
     fn declare_scope_sets(&self, table: &mut Table) {
-        let tags = tags::of_older_sockets(TAGS, &self.facts.program);
-        for set in self.sets.iter().cloned().chain(flows::sets()).chain(contacts::sets()).chain(tags) {
+        let older = self.older_socket_sets();
+        for set in self.sets.iter().cloned().chain(flows::sets()).chain(contacts::sets()).chain(older) {
             let is_declared = table.sets.iter().any(|declared| declared.name == set.name);
             if !is_declared && table.chains.iter().any(|chain| mentions(chain, set.name)) {
                 table.sets.push(set);

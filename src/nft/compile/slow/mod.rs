@@ -221,12 +221,13 @@ impl Compiler<'_> {
             rule([is_link].into_iter().chain(is_for_host).chain(actions))
         };
         // Like ARP, neighbour discovery is not delayed. A tagged frame is diverted at the VLAN's own device.
-        // A segment that playdead has forged would lose its tag.
         let is_stopped = Stmt::NotIn(vec![Key::Protocol], RUNNING_SET);
-        let spared = [is_stopped, is_neighbour_discovery(), has_vlan_tag(), has_tag(tags::FORGED_TAG)];
-        let spared = spared.map(|condition| rule([condition, accept()]));
+        let spared = [is_stopped, is_neighbour_discovery(), has_vlan_tag()];
+        // A packet loses its tag in the line, and another fault needs these.
+        let tagged = [has_tag(tags::FORGED_TAG), tags::is_opened_by_any()];
+        let spared = spared.into_iter().chain(tagged).map(|condition| rule([condition, accept()]));
         let diversions = line.diversions(side == Side::Ingress, way == Way::From);
-        chain(divert_chain(side, way), None, spared.into_iter().chain(diversions.map(forward)).collect())
+        chain(divert_chain(side, way), None, spared.chain(diversions.map(forward)).collect())
     }
 
     /// Clears the mark of a packet that has waited in this line, so that later lines can divert it.

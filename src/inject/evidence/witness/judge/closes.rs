@@ -1,7 +1,7 @@
 //! A connection that a fault has ended is a hit only once its program has noticed, which may happen after the heal.
 //!
-//! Reading the FIN or the error, or writing, always shows that. So does closing the socket during the fault. After the
-//! heal, a close may be a test's clean-up, so it counts only together with a new connection.
+//! Reading the FIN or the error, or writing, shows that. Closing the socket does not, because an idle program that exits
+//! or cleans up does the same. After the heal, a close counts together with a new connection.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
@@ -10,12 +10,16 @@ use serde::{Deserialize, Serialize};
 
 use super::process::SocketProcess;
 use super::sockets::Flow;
-use crate::fault::HEALTH_CHECK_PORTS;
+use crate::fault::{Fault, HEALTH_CHECK_PORTS, Kind, OpenConnections};
 use crate::id::Inode;
 use crate::linux::net::ended_socket::EndedSocket;
 use crate::linux::netlink::sockets::{Socket, TcpState};
 
-/// A process whose connections the fault has ended.
+/// Reading a reset leaves no trace in a closed socket. A program that closes it this soon after the start of the fault was
+/// waiting on it.
+const MAX_REACTION_MS: u32 = 250;
+
+/// A process that still holds connections which the fault has ended.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct EndedClient {
     pub(crate) process: SocketProcess,
@@ -26,6 +30,28 @@ pub(crate) struct EndedClient {
 /// For an ended connection that the kernel still lists.
 pub(crate) fn has_read_eof(socket: &Socket) -> bool {
     socket.state == TcpState::CloseWait && !socket.has_unread_fin
+}
+
+/// Whether a program had noticed the fault when it closed its socket. `last` is the socket's state after that.
+pub(super) fn has_noticed_before_close(fault: &Fault, at_start: &Socket, last: &Socket) -> bool {
+    // The kernel has given up on its keepalives, or one of them was answered by a reset.
+    if last.state == TcpState::Closed && last.unanswered_probes > 0 {
+        return true;
+    }
+    if !closes_clients(fault) {
+        return false;
+    }
+
+    // Once the socket is closed, a FIN counts as one byte in both.
+    if last.received > at_start.received {
+        return last.unread == 0;
+    }
+    last.ms_since_received.saturating_sub(at_start.ms_since_received) <= MAX_REACTION_MS
+}
+
+/// Whether the fault sends the clients a FIN or an RST when it begins.
+pub(super) fn closes_clients(fault: &Fault) -> bool {
+    matches!(fault.kind, Kind::DeadProcess(OpenConnections::Fin | OpenConnections::Reset)) && fault.direction.from()
 }
 
 impl EndedClient {

@@ -1,9 +1,8 @@
 //! Recognizes the connections whose clients were not kept waiting by a FIN that `hush` has dropped.
 //!
 //! `hush` also drops the FIN that ends an ordinary request, before the server stops or after it has restarted. The
-//! sockets show that only until the heal, because they disappear once a repeated FIN arrives.
-
-use std::collections::HashSet;
+//! sockets show that only until the heal, because they disappear once a repeated FIN arrives. The time of the FIN
+//! cannot replace them: a graceful stop closes connections before the listener, and a kill can follow a request at once.
 
 use super::sockets::{Flow, Phase, SocketTable};
 use crate::linux::netlink::sockets::{Socket, TcpState};
@@ -14,21 +13,21 @@ const MAX_SILENCE_MS: u32 = 50;
 /// The sockets while `hush` is still active.
 #[derive(Debug, Default)]
 pub(crate) struct BeforeHeal {
-    /// The flows of the servers' sockets that have received the client's FIN in time.
-    closed_in_time: HashSet<Flow>,
+    servers: SocketTable,
     clients: SocketTable,
 }
 
 impl BeforeHeal {
     /// `servers` are the sockets in the namespaces of the servers.
     pub(crate) fn new(servers: &[Socket], clients: SocketTable) -> Self {
-        let closed_in_time = servers.iter().filter(|socket| has_client_closed_in_time(socket));
-        Self { closed_in_time: closed_in_time.map(Flow::sent_by).collect(), clients }
+        Self { servers: SocketTable::of(servers), clients }
     }
 
-    /// `flow` comes from the server. A client that has only shut down its sending side is still waiting.
-    pub(super) fn is_finished(&self, flow: Flow) -> bool {
-        self.closed_in_time.contains(&flow) && self.clients.phase(flow.reversed()) != Some(Phase::SentFin)
+    /// `flow` comes from the server. `None` if its socket is gone. A client that has only shut down its sending side is
+    /// still waiting.
+    pub(super) fn has_client_waited(&self, flow: Flow) -> Option<bool> {
+        let server = self.servers.get(flow)?;
+        Some(!has_client_closed_in_time(server) || self.clients.phase(flow.reversed()) == Some(Phase::SentFin))
     }
 }
 

@@ -1,13 +1,16 @@
 //! What the judge knows about a fault in one namespace.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
+use std::time::Instant;
 
 use super::finished::BeforeHeal;
-use super::listeners::Listeners;
+use super::listeners::ListenerHistory;
+use super::nat::NatedFlows;
 use super::process::SocketProcesses;
 use super::sockets::{Flow, SocketTable};
 use crate::id::Inode;
+use crate::linux::netlink::sockets::Socket;
 
 /// Whether a fault is active for the whole time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -23,9 +26,13 @@ pub(crate) struct AtStart {
     pub(crate) activity: Activity,
     /// Whether the rules may see other addresses than the sockets have.
     pub(crate) is_behind_nat: bool,
+    /// The NATed connections that were established at the commit.
+    pub(crate) nated: NatedFlows,
     /// The open sockets that had nothing to repeat before the commit. A fault can reset a busy connection before
     /// [`sockets`](Self::sockets) are listed, and only this tells it from one that was gone before the fault.
     pub(crate) live_senders: HashSet<Flow>,
+    /// The written bytes of the sockets that lacked an ACK when the commit began to wait for ACKs.
+    pub(crate) written_before_wait: HashMap<Flow, u64>,
     pub(crate) sockets: SocketTable,
     /// The open connections of programs to the peers, from the program's end.
     pub(crate) clients: BTreeMap<Flow, Inode>,
@@ -35,10 +42,7 @@ pub(crate) struct AtStart {
     pub(crate) linked_addresses: HashSet<IpAddr>,
     /// The sockets of the peers' local processes, unless one of them has started playdead.
     pub(crate) server_sockets: HashSet<Inode>,
-    /// Only for `hush`.
-    pub(crate) listeners: Listeners,
-    /// The processes of the listeners, and of the clients if hits are required. Only for these does it mean anything
-    /// that a socket can no longer be found.
+    /// The processes of the clients if hits are required, so that they can be named after they have exited.
     pub(crate) processes: SocketProcesses,
 }
 
@@ -48,22 +52,24 @@ impl AtStart {
     }
 }
 
-/// The flows and hosts of each [`Recorded`](crate::nft::Recorded).
+/// The flows and hosts of each [`Recorded`](crate::nft::Recorded). A time is that of the flow's first such packet.
 #[derive(Debug, Default)]
 pub(crate) struct Recording {
-    pub(crate) new_flows: BTreeSet<Flow>,
+    pub(crate) new_flows: BTreeMap<Flow, Instant>,
     pub(crate) data: BTreeSet<Flow>,
-    pub(crate) closes: BTreeSet<Flow>,
+    pub(crate) closes: BTreeMap<Flow, Instant>,
     pub(crate) bare_acks: BTreeSet<Flow>,
     pub(crate) neighbour_requests: BTreeSet<IpAddr>,
     pub(crate) health_checks: BTreeSet<IpAddr>,
+    /// Only for `hush`.
+    pub(crate) listeners: ListenerHistory,
     /// Only for `hush`.
     pub(crate) before_heal: BeforeHeal,
 }
 
 impl Recording {
     pub(super) fn flows(&self) -> impl Iterator<Item = Flow> {
-        self.new_flows.iter().chain(&self.data).chain(&self.closes).chain(&self.bare_acks).copied()
+        self.new_flows.keys().chain(&self.data).chain(self.closes.keys()).chain(&self.bare_acks).copied()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -79,4 +85,6 @@ pub(crate) struct AtEnd {
     pub(crate) groups: BTreeSet<IpAddr>,
     /// The processes of the [relevant sockets](super::Observations::relevant_inodes).
     pub(crate) processes: SocketProcesses,
+    /// The last state of the clients' sockets that no longer exist, by their cookies.
+    pub(crate) destroyed: HashMap<u64, Socket>,
 }

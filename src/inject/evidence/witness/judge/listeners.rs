@@ -1,31 +1,45 @@
-//! The listening sockets of the peers at the start of `hush`. A server has stopped once one of them is closed.
+//! The listening sockets of the peers during `hush`. A server is stopped while one of its addresses has no listener.
 //!
 //! Packets do not show that. The host of a running server also sends FINs, resets connections that the server has
 //! forgotten, and refuses clients at addresses that the server has not bound.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
 
-use super::process::SocketProcesses;
 use crate::fault::{Fault, ResolvedPeer, is_single};
-use crate::id::{Inode, NetnsId};
+use crate::id::Inode;
 use crate::linux::netlink::sockets::Served;
 
-#[derive(Debug, Default)]
-pub(crate) struct Listeners {
-    /// The TCP and UDP sockets, by each address of their server.
-    by_address: BTreeMap<SocketAddr, BTreeSet<Inode>>,
-    /// The servers' namespaces other than the target.
-    pub(crate) namespaces: BTreeSet<NetnsId>,
+/// The time of a recorded packet is exact only to a tick of the kernel's clock.
+const TICK: Duration = Duration::from_millis(10);
+
+/// The TCP and UDP sockets at one time, by each address of their server.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Listeners(BTreeMap<SocketAddr, BTreeSet<Inode>>);
+
+/// Samples of the [`Listeners`], in order.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ListenerHistory(Vec<Period>);
+
+/// Consecutive samples that were equal.
+#[derive(Debug, Clone)]
+struct Period {
+    first: Instant,
+    last: Instant,
+    listeners: Listeners,
 }
 
-/// What has become of a server during the fault.
+/// The state of a server at the time of a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ServerState {
+    /// It has kept running since.
     Running,
-    /// It may have restarted since.
+    /// It was running, and has stopped since.
+    StoppedLater,
+    /// It was stopped, or has stopped or started between the samples around the packet.
     Stopped,
-    /// It had no visible socket at the start: it is on another machine, was not running, or cannot be inspected.
+    /// No sample has a socket of it: it is on another machine, or was never running.
     Unseen,
 }
 
@@ -39,49 +53,61 @@ impl Listeners {
                 addresses.retain(|address| own_addresses.contains(address));
                 addresses.push(served.at.ip());
                 for address in addresses {
-                    self.by_address.entry(SocketAddr::new(address, port)).or_default().insert(served.inode);
+                    self.0.entry(SocketAddr::new(address, port)).or_default().insert(served.inode);
                 }
             }
         }
     }
 
-    pub(crate) fn inodes(&self) -> BTreeSet<Inode> {
-        self.by_address.values().flatten().copied().collect()
+    /// Whether each of the `addresses` has a listener, and `later` still has all of them.
+    fn are_kept_in(&self, later: &Self, addresses: &BTreeSet<SocketAddr>) -> bool {
+        addresses.iter().all(|address| match (self.0.get(address), later.0.get(address)) {
+            (Some(before), Some(after)) => before.is_subset(after),
+            _ => false,
+        })
     }
+}
 
-    /// Drops the sockets whose processes playdead cannot inspect, because they would later seem to be closed.
-    pub(crate) fn keep_visible(&mut self, processes: &SocketProcesses) {
-        for inodes in self.by_address.values_mut() {
-            inodes.retain(|inode| processes.contains_key(inode));
+impl ListenerHistory {
+    pub(crate) fn push(&mut self, time: Instant, listeners: Listeners) {
+        match self.0.last_mut() {
+            Some(period) if period.listeners == listeners => period.last = time,
+            _ => self.0.push(Period { first: time, last: time, listeners }),
         }
     }
 
-    /// The state of the server whose host sent a packet from `source`. `processes` are the current holders of the
-    /// [`inodes`](Self::inodes).
-    pub(super) fn state_at(&self, source: SocketAddr, fault: &Fault, processes: &SocketProcesses) -> ServerState {
-        let inodes = self.inodes_behind(source, fault);
-        if inodes.is_empty() {
-            ServerState::Unseen
-        } else if inodes.iter().all(|inode| processes.contains_key(inode)) {
+    /// The state of the server whose host sent a packet from `source` at this time.
+    pub(super) fn state_at(&self, source: SocketAddr, time: Instant, fault: &Fault) -> ServerState {
+        let addresses = self.addresses_behind(source, fault);
+        if addresses.is_empty() {
+            return ServerState::Unseen;
+        }
+
+        let before = self.0.iter().rposition(|period| period.first + TICK <= time).unwrap_or(0);
+        let periods = &self.0[before..];
+        let is_running = |period: &&Period| periods[0].listeners.are_kept_in(&period.listeners, &addresses);
+        let running: Vec<_> = periods.iter().take_while(is_running).collect();
+        if running.len() == periods.len() {
             ServerState::Running
+        } else if running.last().is_some_and(|period| period.last >= time + TICK) {
+            ServerState::StoppedLater
         } else {
             ServerState::Stopped
         }
     }
 
-    /// A related port or an outgoing connection does not identify one server. Neither does an ICMP error, whose
-    /// recorded port is its type and code.
-    fn inodes_behind(&self, source: SocketAddr, fault: &Fault) -> BTreeSet<Inode> {
+    /// The addresses at which the server has ever listened. A related port or an outgoing connection does not identify
+    /// one server. Neither does an ICMP error, whose recorded port is its type and code.
+    fn addresses_behind(&self, source: SocketAddr, fault: &Fault) -> BTreeSet<SocketAddr> {
+        let mut addresses: BTreeSet<_> = self.0.iter().flat_map(|period| period.listeners.0.keys()).copied().collect();
         let is_at_source = |peer: &&ResolvedPeer| peer.is_named() && peer.net.contains(&source.ip());
         let named: Vec<_> = fault.peers.iter().filter(is_at_source).collect();
-        if named.is_empty() {
-            return self.inodes();
-        }
         if named.iter().any(|peer| peer.names(source.ip(), source.port())) {
-            return self.by_address.get(&source).cloned().unwrap_or_default();
+            addresses.retain(|address| *address == source);
+        } else if !named.is_empty() {
+            addresses.retain(|address| address.ip() == source.ip());
         }
-        let at_address = self.by_address.iter().filter(|(at, _)| at.ip() == source.ip());
-        at_address.flat_map(|(_, inodes)| inodes).copied().collect()
+        addresses
     }
 }
 

@@ -6,6 +6,7 @@ mod closes;
 mod finished;
 mod input;
 mod listeners;
+mod nat;
 mod process;
 mod sockets;
 #[cfg(test)]
@@ -13,19 +14,23 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
+use std::time::Instant;
 
 pub(super) use self::closes::{EndedClient, has_read_eof};
+use self::closes::{closes_clients, has_noticed_before_close};
 pub(super) use self::finished::BeforeHeal;
 pub(in crate::inject) use self::input::{Activity, Recording};
 pub(super) use self::input::{AtEnd, AtStart};
-pub(super) use self::listeners::Listeners;
 use self::listeners::ServerState;
+pub(super) use self::listeners::{ListenerHistory, Listeners};
+pub(super) use self::nat::NatedFlows;
 pub(super) use self::process::{SocketProcess, SocketProcesses};
 use self::sockets::Phase;
 pub(super) use self::sockets::{Flow, SocketTable};
 use super::name::Witness;
 use crate::fault::{Connections, Fault, HitCheck, Kind, Ports};
 use crate::id::Inode;
+use crate::linux::netlink::sockets::Socket;
 
 /// All that is known about a fault's traffic in one namespace.
 pub(super) struct Observations<'a> {
@@ -37,6 +42,8 @@ pub(super) struct Observations<'a> {
 
 pub(super) struct Judgement {
     pub(super) witnesses: BTreeSet<Witness>,
+    /// Whether `hush` has witnesses only because it has dropped the closes of their connections.
+    pub(super) only_dropped_close: bool,
     /// The programs that are witnesses only if they have noticed the end of a connection.
     pub(super) ended_clients: Vec<EndedClient>,
 }
@@ -51,47 +58,78 @@ impl Observations<'_> {
                 inodes.extend(self.inode(flow.reversed()));
             }
         }
-        if !self.recording.is_empty() {
-            inodes.extend(self.start.listeners.inodes());
-        }
         inodes
+    }
+
+    /// The cookies of the connections that the fault has closed, and whose sockets no longer seem to exist.
+    pub(super) fn vanished_cookies(&self) -> Vec<u64> {
+        if !closes_clients(self.fault) {
+            return Vec::new();
+        }
+        let unlisted = self.ended_clients().into_iter().filter(|flow| self.end.sockets.get(*flow).is_none());
+        let sockets = unlisted.filter_map(|flow| self.start.sockets.get(flow));
+        sockets.filter(|socket| !self.end.processes.contains_key(&socket.inode)).map(|socket| socket.cookie).collect()
     }
 
     pub(super) fn judge(&self) -> Judgement {
         let mut witnesses = BTreeSet::new();
-        for flow in self.active_flows().filter(|flow| self.can_be_hit(*flow)) {
+        for flow in self.active_flows().into_iter().filter(|flow| self.can_be_hit(*flow)) {
             witnesses.insert(self.witness(self.towards_peer(flow)));
         }
         witnesses.extend(self.first_contacts().into_iter().map(|host| self.unnamed(host)));
 
         let mut ended_clients = BTreeMap::new();
         for flow in self.ended_clients().into_iter().filter(|flow| self.can_be_hit(*flow)) {
-            if let Some((process, socket)) = self.process(flow).zip(self.start.sockets.get(flow)) {
+            let Some(socket) = self.start.sockets.get(flow) else { continue };
+            if let Some(last) = self.after_close(socket) {
+                if has_noticed_before_close(self.fault, socket, last) {
+                    witnesses.insert(self.witness(flow));
+                }
+            } else if let Some(process) = self.end.processes.get(&socket.inode) {
                 let new_client = || EndedClient { process: process.clone(), connections: BTreeMap::new() };
                 ended_clients.entry(process.pid).or_insert_with(new_client).connections.insert(socket.inode, *socket);
-            } else if self.end.sockets.get(flow).is_some_and(|socket| !socket.has_unread_fin) {
+            } else if self.end.sockets.get(flow).is_some_and(has_read_eof) {
                 witnesses.insert(self.witness(flow));
             }
         }
-        Judgement { witnesses, ended_clients: ended_clients.into_values().collect() }
+
+        let has_new_flow = self.relevant_new_flows().any(|flow| self.can_be_hit(flow));
+        let only_dropped_close = self.fault.kind == Kind::Hush && !witnesses.is_empty() && !has_new_flow;
+        Judgement { witnesses, only_dropped_close, ended_clients: ended_clients.into_values().collect() }
     }
 
-    /// The flows on which a program has connected, sent, been sent data or closed.
-    fn active_flows(&self) -> impl Iterator<Item = Flow> {
+    /// The flows on which a program has connected, sent, been sent data or waited for a close.
+    fn active_flows(&self) -> Vec<Flow> {
         let recording = self.recording;
-        let new_flows = recording.new_flows.iter().filter(|flow| self.is_relevant_new_flow(**flow));
-        let data = recording.data.iter().filter(|flow| self.is_new_data(**flow));
-        let closes = recording.closes.iter().filter(|flow| self.is_relevant_close(**flow));
-        let bare_acks = recording.bare_acks.iter().filter(|flow| self.has_carried_data(**flow));
-        new_flows.chain(data).chain(closes).chain(bare_acks).copied()
+        let mut flows: Vec<_> = self.relevant_new_flows().collect();
+        flows.extend(recording.data.iter().filter(|flow| self.is_new_data(**flow)));
+        flows.extend(recording.bare_acks.iter().filter(|flow| self.has_carried_data(**flow)));
+        for (flow, time) in &recording.closes {
+            if self.is_awaited_close(*flow, *time) {
+                flows.push(*flow);
+            }
+        }
+        flows
     }
 
-    /// The clients' connections that have stopped being open during the fault. `hush` ends none.
+    fn relevant_new_flows(&self) -> impl Iterator<Item = Flow> {
+        let relevant = self.recording.new_flows.iter().filter(|(flow, time)| self.is_relevant_new_flow(**flow, **time));
+        relevant.map(|(flow, _)| *flow)
+    }
+
+    /// The clients' connections that have ended during the fault. `hush` ends none.
     fn ended_clients(&self) -> Vec<Flow> {
         if self.fault.kind == Kind::Hush {
             return Vec::new();
         }
-        self.start.clients.keys().copied().filter(|flow| self.end.sockets.phase(*flow) != Some(Phase::Open)).collect()
+        let can_read = |flow: &Flow| matches!(self.end.sockets.phase(*flow), Some(Phase::Open | Phase::SentFin));
+        self.start.clients.keys().copied().filter(|flow| !can_read(flow)).collect()
+    }
+
+    /// The last known state of a client's socket. `None` unless its program has closed it.
+    fn after_close(&self, at_start: &Socket) -> Option<&Socket> {
+        let orphan = self.end.sockets.get(Flow::sent_by(at_start)).filter(|socket| !socket.is_held());
+        self.end.destroyed.get(&at_start.cookie).or(orphan)
     }
 
     fn can_be_hit(&self, flow: Flow) -> bool {
@@ -120,6 +158,7 @@ impl Observations<'_> {
 
     /// The inode of the socket that sends the flow.
     fn inode(&self, flow: Flow) -> Option<Inode> {
+        let flow = self.start.nated.at_sender(flow).unwrap_or(flow);
         let socket = self.start.sockets.in_use(flow).or_else(|| self.end.sockets.in_use(flow))?;
         Some(socket.inode)
     }
@@ -149,17 +188,35 @@ impl Observations<'_> {
 
     fn is_from_peer(&self, flow: Flow) -> bool {
         let Flow { source, destination } = flow;
-        if !self.fault.is_between(destination, source) {
-            return self.fault.peers.iter().any(|peer| peer.net.contains(&source.ip()));
+        match (self.fault.is_between(source, destination), self.fault.is_between(destination, source)) {
+            (true, false) => true,
+            (false, true) => false,
+            // As on a dead host's loopback. The client has the ephemeral port.
+            (true, true) => !Ports::EPHEMERAL.contains(source.port()),
+            (false, false) => self.is_from_peer_at_other_address(flow),
         }
-        // If both ends are peers, as on a dead host's loopback, the client is the one with the ephemeral port.
-        self.fault.is_between(source, destination) && !Ports::EPHEMERAL.contains(source.port())
     }
 
-    /// Under `hush`, the new flows are refusals and resets. They count unless the server is known to be running.
-    fn is_relevant_new_flow(&self, flow: Flow) -> bool {
-        if self.fault.kind == Kind::Hush && self.state_of_sender(flow) == ServerState::Running {
-            return false;
+    /// For the outgoing connections of a process, the traffic of a host's devices, and the backend of a published port.
+    fn is_from_peer_at_other_address(&self, flow: Flow) -> bool {
+        let is_servers = |end: Flow| self.inode(end).is_some_and(|inode| self.start.server_sockets.contains(&inode));
+        if is_servers(flow) || is_servers(flow.reversed()) {
+            return is_servers(flow);
+        }
+        let [from_client, to_client] = [flow.source, flow.destination].map(|end| Ports::EPHEMERAL.contains(end.port()));
+        if self.start.is_behind_nat && from_client != to_client {
+            return to_client;
+        }
+        self.fault.peers.iter().any(|peer| peer.net.contains(&flow.source.ip()))
+    }
+
+    /// Under `hush`, the new flows are refusals and resets. They count unless the server is known to have been running.
+    fn is_relevant_new_flow(&self, flow: Flow, time: Instant) -> bool {
+        if self.fault.kind == Kind::Hush {
+            let state = self.recording.listeners.state_at(flow.source, time, self.fault);
+            if matches!(state, ServerState::Running | ServerState::StoppedLater) {
+                return false;
+            }
         }
         !self.is_unwanted_multicast(flow) && !self.was_half_open(flow)
     }
@@ -185,47 +242,49 @@ impl Observations<'_> {
         !self.had_no_socket(flow) && (!self.may_repeat_old_data(flow) || self.has_written(flow))
     }
 
-    /// A server closes idle connections by itself. That matters only if the client reads the close.
-    fn is_relevant_close(&self, flow: Flow) -> bool {
+    /// Either end may close an idle connection, with or without the fault. That matters only if the client has shut down its
+    /// sending side and keeps the socket to await the answer.
+    fn is_awaited_close(&self, flow: Flow, time: Instant) -> bool {
         if self.fault.kind == Kind::Hush {
-            return self.is_from_stopped_server(flow);
+            return self.is_from_stopped_server(flow, time);
         }
-        !self.is_from_peer(flow) && !self.had_no_socket(flow)
+        let is_repeated = self.start.sockets.phase(flow) == Some(Phase::SentFin);
+        !is_repeated && self.end.sockets.phase(self.towards_peer(flow)) == Some(Phase::SentFin)
     }
 
     /// A live server also closes connections, and `hush` is not about those.
-    fn is_from_stopped_server(&self, flow: Flow) -> bool {
-        match self.state_of_sender(flow) {
+    fn is_from_stopped_server(&self, flow: Flow, time: Instant) -> bool {
+        let has_waited = self.recording.before_heal.has_client_waited(flow);
+        let is_waiting = self.end.sockets.phase(flow.reversed()) == Some(Phase::Open);
+        match self.recording.listeners.state_at(flow.source, time, self.fault) {
             ServerState::Running => false,
-            ServerState::Stopped => !self.recording.before_heal.is_finished(flow),
-            // The only evidence is a client that is left waiting.
-            ServerState::Unseen => self.end.sockets.phase(flow.reversed()) == Some(Phase::Open),
+            ServerState::StoppedLater => has_waited.unwrap_or(is_waiting),
+            ServerState::Stopped => has_waited.unwrap_or(true),
+            ServerState::Unseen => is_waiting,
         }
-    }
-
-    fn state_of_sender(&self, flow: Flow) -> ServerState {
-        self.start.listeners.state_at(flow.source, self.fault, &self.end.processes)
     }
 
     /// Whether an end that playdead could see was gone before the fault. The other end may not have learned of that.
     fn had_no_socket(&self, flow: Flow) -> bool {
+        if !self.records_connects() || self.start.nated.at_sender(flow).is_some() {
+            return false;
+        }
         let is_visible = |host: IpAddr| self.start.is_local(host) || self.start.linked_addresses.contains(&host);
         let is_missing = |end: Flow| is_visible(end.source.ip()) && self.start.sockets.get(end).is_none();
-        self.records_connects() && (is_missing(flow) || is_missing(flow.reversed()))
+        is_missing(flow) || is_missing(flow.reversed())
     }
 
-    /// Whether every new connection leaves a trace of its SYN, with the addresses that its socket has.
+    /// Whether every new connection leaves a trace of its SYN or SYN-ACK.
     fn records_connects(&self) -> bool {
-        let Fault { kind, direction, connections, .. } = self.fault;
-        let is_blocking = matches!(kind, Kind::DeadHost | Kind::DeadProcess(_) | Kind::Unreachable(_));
-        let blocks_connects = is_blocking && direction.to() && *connections != Connections::Open;
-        blocks_connects && self.start.activity == Activity::Steady && !self.start.is_behind_nat
+        let is_blocking = matches!(self.fault.kind, Kind::DeadHost | Kind::DeadProcess(_) | Kind::Unreachable(_));
+        is_blocking && self.fault.connections != Connections::Open && self.start.activity == Activity::Steady
     }
 
     /// A sender repeats data until it receives the ACK, which the fault may have dropped.
     fn may_repeat_old_data(&self, flow: Flow) -> bool {
         let sender = self.start.sockets.get(flow);
-        if sender.is_some_and(|sender| sender.is_retransmitting) {
+        let written_before = self.start.written_before_wait.get(&flow).copied().unwrap_or(0);
+        if sender.is_some_and(|sender| sender.is_retransmitting || sender.acknowledged < written_before) {
             return true;
         }
         let passes_acks = matches!(self.fault.kind, Kind::HungProcess(_));
@@ -263,5 +322,5 @@ impl Observations<'_> {
 
 /// The witnesses that need no socket as evidence.
 pub(super) fn without_sockets(recording: &Recording) -> BTreeSet<Witness> {
-    recording.new_flows.iter().map(|flow| Witness::at(flow.source.ip())).collect()
+    recording.new_flows.keys().map(|flow| Witness::at(flow.source.ip())).collect()
 }

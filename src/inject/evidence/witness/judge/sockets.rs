@@ -9,7 +9,7 @@ use crate::id::Inode;
 use crate::linux::netlink::sockets::{Ends, Socket, TcpState};
 
 /// Linux delays an ACK by 40 ms on a fast link, plus a tick of its clock.
-const ACK_DELAY: Duration = Duration::from_millis(50);
+pub(super) const ACK_DELAY: Duration = Duration::from_millis(50);
 
 /// One direction of a connection. For a protocol without ports, the ports are meaningless.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -129,6 +129,11 @@ impl SocketTable {
     /// The flows of the open sockets that have nothing to repeat.
     pub(crate) fn live_senders(&self) -> HashSet<Flow> {
         self.open_and_held().filter(|(_, socket)| !socket.is_retransmitting).map(|(flow, _)| *flow).collect()
+    }
+
+    /// The number of written bytes of each socket that waits for an ACK.
+    pub(crate) fn unacknowledged(&self) -> HashMap<Flow, u64> {
+        self.0.iter().filter(|(_, socket)| socket.unsent > 0).map(|(flow, socket)| (*flow, socket.written)).collect()
     }
 
     fn open_and_held(&self) -> impl Iterator<Item = (&Flow, &Socket)> {

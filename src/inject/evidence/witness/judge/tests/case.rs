@@ -2,13 +2,17 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
+use std::time::{Duration, Instant};
 
 use crate::fault::{Direction, Fault, HitCheck, Kind, Lifetime, ResolvedPeer, parse_peers};
 use crate::id::{Inode, ProcessId};
 use crate::inject::block_inbound;
 use crate::inject::evidence::witness::judge::{
-    AtEnd, AtStart, BeforeHeal, Flow, Observations, Recording, SocketProcess, SocketProcesses, SocketTable,
+    AtEnd, AtStart, BeforeHeal, Flow, Listeners, NatedFlows, Observations, Recording, SocketProcess, SocketProcesses,
+    SocketTable,
 };
+use crate::linux::netlink::conntrack::TrackedConnection;
 use crate::linux::netlink::sockets::{Protocol, Served, Socket, TcpState};
 use crate::linux::snapshot::description::ends;
 
@@ -27,6 +31,7 @@ pub(super) enum Holder {
 }
 
 const SOCKETS_PER_PROCESS: u32 = 100_000;
+const LAST_SECOND: u64 = 9;
 
 fn inode(holder: Holder, port: u16) -> Inode {
     Inode(holder as u32 * SOCKETS_PER_PROCESS + u32::from(port))
@@ -83,7 +88,12 @@ pub(super) struct Case {
     after: Vec<Socket>,
     /// The sockets that their processes still have at the end, although the kernel does not list them as connections.
     still_held: HashSet<Inode>,
-    listeners: Vec<Served>,
+    destroyed: Vec<Socket>,
+    /// Each with the seconds of the fault in which it exists.
+    listeners: Vec<(Served, Range<u64>)>,
+    began: Instant,
+    /// The second of the fault in which the next packets are recorded.
+    second: u64,
 }
 
 impl Case {
@@ -97,7 +107,10 @@ impl Case {
             before: Vec::new(),
             after: Vec::new(),
             still_held: HashSet::new(),
+            destroyed: Vec::new(),
             listeners: Vec::new(),
+            began: Instant::now(),
+            second: LAST_SECOND - 1,
         }
     }
 
@@ -139,15 +152,39 @@ impl Case {
         self.before(socket).with(|case| case.still_held.extend([socket.inode]))
     }
 
-    /// A server that listens at the start, and has exited by the end.
-    pub(super) fn stopped(self, holder: Holder, at: &str) -> Self {
+    /// The program closes its socket during the fault, and the kernel destroys it in this state.
+    pub(super) fn destroyed(self, socket: Socket) -> Self {
+        self.with(|case| case.destroyed.push(orphan(TcpState::Closed, socket)))
+    }
+
+    /// The target has DNAT from `published` to the server, which the client has connected to.
+    pub(super) fn through_dnat(mut self, published: &str) -> Self {
+        let (from, server) = ends(TO_SERVER);
+        let to = published.parse().unwrap();
+        self.start.is_behind_nat = true;
+        self.start.nated = NatedFlows::of(&[TrackedConnection { from, to, server, client: from }]);
+        self
+    }
+
+    /// A server that listens in these seconds of the fault.
+    pub(super) fn listening(self, holder: Holder, at: &str, seconds: Range<u64>) -> Self {
         let at: SocketAddr = at.parse().unwrap();
         let listener = Served { at, protocol: Protocol::Tcp, inode: inode(holder, at.port()), queue_room: 1 };
-        self.with(|case| case.listeners.push(listener))
+        self.with(|case| case.listeners.push((listener, seconds)))
+    }
+
+    /// A server that listens at the start, and stops before the second 5.
+    pub(super) fn stopped(self, holder: Holder, at: &str) -> Self {
+        self.listening(holder, at, 0..5)
     }
 
     pub(super) fn running(self, holder: Holder, at: &str) -> Self {
-        self.stopped(holder, at).with(|case| case.still_held.extend(case.listeners.last().map(|last| last.inode)))
+        self.listening(holder, at, 0..LAST_SECOND + 1)
+    }
+
+    /// Sets the time of the packets that follow. By default, they are recorded shortly before the end.
+    pub(super) fn in_second(self, second: u64) -> Self {
+        Self { second, ..self }
     }
 
     /// The sockets just before `hush` is healed.
@@ -156,7 +193,7 @@ impl Case {
     }
 
     pub(super) fn new_flow(self, text: &str) -> Self {
-        self.with(|case| case.recording.new_flows.extend([flow(text)]))
+        self.with(|case| case.recording.new_flows.extend([(flow(text), case.time_at(case.second))]))
     }
 
     pub(super) fn data(self, text: &str) -> Self {
@@ -164,7 +201,7 @@ impl Case {
     }
 
     pub(super) fn close(self, text: &str) -> Self {
-        self.with(|case| case.recording.closes.extend([flow(text)]))
+        self.with(|case| case.recording.closes.extend([(flow(text), case.time_at(case.second))]))
     }
 
     pub(super) fn bare_ack(self, text: &str) -> Self {
@@ -177,16 +214,29 @@ impl Case {
 
     /// Completes the start as the search for witnesses does, and returns the end without its processes.
     fn read(&mut self) -> AtEnd {
-        let Self { fault, start, before, listeners, .. } = self;
+        self.sample_listeners();
+        let Self { fault, start, before, .. } = self;
         start.sockets = SocketTable::of(before);
         start.clients = start.sockets.clients(fault);
-        start.listeners.add(fault, listeners, &Vec::from_iter(start.addresses.clone()));
-        start.processes = find_processes(start.listeners.inodes());
-        start.listeners.keep_visible(&start.processes);
         if fault.hit_check == HitCheck::Required {
             start.processes.extend(find_processes(start.clients.values().copied()));
         }
-        AtEnd { sockets: SocketTable::of(&self.after), groups: self.groups.clone(), ..AtEnd::default() }
+        let destroyed = self.destroyed.iter().map(|socket| (socket.cookie, *socket)).collect();
+        AtEnd { sockets: SocketTable::of(&self.after), groups: self.groups.clone(), destroyed, ..AtEnd::default() }
+    }
+
+    fn sample_listeners(&mut self) {
+        let addresses = Vec::from_iter(self.start.addresses.clone());
+        for second in 0..=LAST_SECOND {
+            let open = self.listeners.iter().filter(|(_, seconds)| seconds.contains(&second));
+            let mut listeners = Listeners::default();
+            listeners.add(&self.fault, &Vec::from_iter(open.map(|(listener, _)| *listener)), &addresses);
+            self.recording.listeners.push(self.time_at(second), listeners);
+        }
+    }
+
+    fn time_at(&self, second: u64) -> Instant {
+        self.began + Duration::from_secs(second)
     }
 
     fn observations<'a>(&'a self, end: &'a AtEnd) -> Observations<'a> {
@@ -199,7 +249,7 @@ impl Case {
     }
 
     /// Lists the witnesses: a program, a host, or `local` for an unknown program in the target. A program that counts
-    /// only once it notices a close has a question mark.
+    /// only once it notices a close has a question mark, and `(close)` is for a suppressed close as the only evidence.
     pub(super) fn judge(mut self) -> String {
         let mut end = self.read();
         self.still_held.extend(self.after.iter().map(|socket| socket.inode));
@@ -212,6 +262,9 @@ impl Case {
             names.push(name.trim_start_matches("a program at ").split(' ').next().unwrap().to_owned());
         }
         names.extend(judgement.ended_clients.iter().map(|client| format!("{}?", client.process.name)));
+        if judgement.only_dropped_close {
+            names.push("(close)".into());
+        }
         names.join(" ")
     }
 }

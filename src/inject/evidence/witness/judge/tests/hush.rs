@@ -15,24 +15,30 @@ fn hush() -> Case {
 
 #[test]
 fn a_refusal_or_reset_is_a_hit_unless_the_server_is_running() {
+    let localhost = || {
+        let case = Case::new("127.0.0.1 ::1", Kind::Hush, "127.0.0.1:80,[::1]:80");
+        case.by_name().stopped(Holder::Server, "127.0.0.1:80")
+    };
+    let restarted = || localhost().listening(Holder::Test, "127.0.0.1:80", 7..10);
+    let started = || hush().listening(Holder::Server, AT, 3..10);
+    let from_unbound = "[::1]:80>[::1]:40000";
     check(vec![
         ("a stopped server", hush().stopped(Holder::Server, AT).new_flow(FROM_SERVER), "local"),
         ("a running server has forgotten a connection", hush().running(Holder::Server, AT).new_flow(FROM_SERVER), NONE),
         (
-            "one of its two sockets is closed",
-            hush().running(Holder::Server, AT).stopped(Holder::Test, AT).new_flow(FROM_SERVER),
+            "one of its two sockets is being closed",
+            hush().running(Holder::Server, AT).stopped(Holder::Test, AT).in_second(5).new_flow(FROM_SERVER),
             "local",
         ),
+        ("a refusal at ::1 before the stop", localhost().in_second(2).new_flow(from_unbound), NONE),
+        ("the same, just before the stop", localhost().in_second(4).new_flow(from_unbound), "local"),
+        ("the same, after the stop", localhost().in_second(6).new_flow(from_unbound), "local"),
+        ("the same, before a restart", restarted().in_second(6).new_flow(from_unbound), "local"),
+        ("the same, after a restart", restarted().in_second(8).new_flow(from_unbound), NONE),
+        ("a refusal before the first start", started().in_second(1).new_flow(FROM_SERVER), "local"),
+        ("a reset after the first start", started().in_second(5).new_flow(FROM_SERVER), NONE),
         ("another kind of fault", on_client(Kind::DeadHost).running(Holder::Server, AT).new_flow(FROM_SERVER), "local"),
         // Documented limits.
-        (
-            "a refusal at ::1 before the server is stopped",
-            Case::new("127.0.0.1 ::1", Kind::Hush, "127.0.0.1:80,[::1]:80")
-                .by_name()
-                .stopped(Holder::Server, "127.0.0.1:80")
-                .new_flow("[::1]:80>[::1]:40000"),
-            "local",
-        ),
         ("a server that is not visible", hush().new_flow(FROM_SERVER), "local"),
         ("another process keeps the listening socket", hush().running(Holder::Test, AT).new_flow(FROM_SERVER), NONE),
     ]);
@@ -78,26 +84,39 @@ fn a_packet_belongs_to_the_server_at_its_source() {
 #[test]
 fn a_fin_is_a_hit_if_a_client_has_waited_for_it() {
     let stopped = || hush().stopped(Holder::Server, AT).close(FROM_SERVER);
+    let before_stop = || hush().stopped(Holder::Server, AT).in_second(2).close(FROM_SERVER);
     let closing = |unsent, ms_from_data_to_ack| Socket { unsent, ms_from_data_to_ack, ..orphan(Closing, server()) };
     let half_closed = [orphan(LastAck, server()), in_state(FinWait2, client())];
     check(vec![
-        ("a stopped server", stopped().throughout(client()).before_heal(&[orphan(FinWait1, server())]), "client"),
+        (
+            "a stopped server",
+            stopped().throughout(client()).before_heal(&[orphan(FinWait1, server())]),
+            "client (close)",
+        ),
+        ("a client that is also refused", stopped().new_flow("10.0.0.2:80>10.0.0.1:40001"), "local"),
         ("a running server", hush().running(Holder::Server, AT).throughout(client()).close(FROM_SERVER), NONE),
         ("the client has closed first", stopped().before_heal(&[orphan(LastAck, server())]), NONE),
         ("the client has closed right after the reply", stopped().before_heal(&[closing(1, 50)]), NONE),
-        ("the client has given up", stopped().before_heal(&[closing(1, 51)]), "local"),
-        ("the client has not received everything", stopped().before_heal(&[closing(2, 0)]), "local"),
-        ("the client has only shut down its sending side", stopped().before_heal(&half_closed), "local"),
+        ("the client has given up", stopped().before_heal(&[closing(1, 51)]), "local (close)"),
+        ("the client has not received everything", stopped().before_heal(&[closing(2, 0)]), "local (close)"),
+        ("the client has only shut down its sending side", stopped().before_heal(&half_closed), "local (close)"),
         ("the client has closed its own connection", hush().stopped(Holder::Server, AT).before(client()), NONE),
+        ("a graceful stop, and the client waits", before_stop().throughout(client()), "client (close)"),
+        ("a graceful stop, and the client has given up", before_stop().before_heal(&[closing(1, 51)]), "local (close)"),
+        ("a request before the stop, whose socket is gone", before_stop(), NONE),
+        ("a close at the stop, whose socket is gone", stopped(), "local (close)"),
+        ("the server cannot be inspected", hush().running(Holder::Hidden, AT).close(FROM_SERVER), NONE),
         // Documented limits.
         (
             "the client has shut down its sending side, waited and closed",
             stopped().before_heal(&[orphan(LastAck, server()), orphan(FinWait2, client())]),
             NONE,
         ),
-        ("the socket that shows a completed request is gone", stopped(), "local"),
-        ("the server is not visible, and the client waits", hush().throughout(client()).close(FROM_SERVER), "client"),
+        (
+            "the server is not visible, and the client waits",
+            hush().throughout(client()).close(FROM_SERVER),
+            "client (close)",
+        ),
         ("the server is not visible, and the client has closed", hush().before(client()).close(FROM_SERVER), NONE),
-        ("the server cannot be inspected", hush().running(Holder::Hidden, AT).close(FROM_SERVER), NONE),
     ]);
 }

@@ -134,6 +134,10 @@ fn a_connect_or_a_datagram_is_a_hit() {
 fn data_is_a_hit_unless_it_may_be_older_than_the_fault() {
     let stuck = Socket { is_retransmitting: true, ..written(5, client()) };
     let unacknowledged = Socket { unsent: 5, ..written(5, client()) };
+    let waited = |socket| {
+        let case = dead_host().throughout(socket).data(TO_SERVER);
+        case.with(|case| case.start.written_before_wait.extend([(flow(TO_SERVER), 5)]))
+    };
     let owes_ack = Socket { ms_since_received: 49, ..received(5, client()) };
     let has_acknowledged = Socket { ms_since_received: 50, ..owes_ack };
     check(vec![
@@ -141,12 +145,18 @@ fn data_is_a_hit_unless_it_may_be_older_than_the_fault() {
         ("an event from the server", dead_host().throughout(client()).data(FROM_SERVER), "client"),
         ("a client that has exited", dead_host().before(client()).hits_are_optional().data(TO_SERVER), "local"),
         ("a connection that was already stuck", dead_host().throughout(stuck).data(TO_SERVER), NONE),
-        ("another write to it", dead_host().before(stuck).after(written(6, stuck)).data(TO_SERVER), "client"),
+        ("data that the wait has brought no ACK for", waited(unacknowledged), NONE),
         (
-            "a close of it",
-            dead_host().before(stuck).after(written(6, in_state(FinWait1, stuck))).data(TO_SERVER),
-            "client?",
+            "data that was written after that ACK",
+            waited(Socket { acknowledged: 5, ..written(9, unacknowledged) }),
+            "client",
         ),
+        (
+            "another write to a stuck connection",
+            dead_host().before(stuck).after(written(6, stuck)).data(TO_SERVER),
+            "client",
+        ),
+        ("a close of it", dead_host().before(stuck).after(written(6, orphan(FinWait1, stuck))).data(TO_SERVER), NONE),
         (
             "data that waited for its ACK",
             dead_host().hits_are_optional().throughout(unacknowledged).data(TO_SERVER),
@@ -199,6 +209,9 @@ fn a_connection_that_was_closed_before_the_fault_is_no_hit() {
         ("the same, under dead-process", without_socket(DEAD_PROCESS), NONE),
         ("the same, under unreachable", without_socket(Kind::Unreachable(Code::Host)), NONE),
         ("the same, in a linked namespace", linked().throughout(server()).data(FROM_SERVER), NONE),
+        ("the same, in a partition", changed(|case| case.fault.direction = Direction::From), NONE),
+        ("the same, on a host with NAT", changed(|case| case.start.is_behind_nat = true), NONE),
+        ("a NATed connection", without_socket(Kind::DeadHost).through_dnat("10.0.0.1:8080"), "local"),
         ("the sender's socket was gone", dead_host().data(TO_SERVER), NONE),
         ("the reset from a missing socket", dead_host().close(TO_SERVER), NONE),
         (
@@ -217,8 +230,6 @@ fn a_connection_that_was_closed_before_the_fault_is_no_hit() {
         // In these cases, the connection may have been opened during the fault without a trace.
         ("the fault accepts connections", without_socket(HUNG), "local"),
         ("the fault flaps", changed(|case| case.start.activity = Activity::Flapping), "local"),
-        ("the target has NAT", changed(|case| case.start.is_behind_nat = true), "local"),
-        ("the fault passes packets to the peer", changed(|case| case.fault.direction = Direction::From), "local"),
         ("the fault spares new connections", changed(|case| case.fault.connections = Connections::Open), "local"),
         // A documented limit.
         (
@@ -259,7 +270,7 @@ fn an_ack_is_a_hit_only_for_data_that_was_sent_during_the_fault() {
 }
 
 #[test]
-fn a_close_is_a_hit_only_if_the_client_makes_or_notices_it() {
+fn a_close_is_a_hit_only_if_the_client_notices_it() {
     let with_fin = |has_unread_fin, socket| Socket { has_unread_fin, ..in_state(CloseWait, socket) };
     let hidden = socket(Holder::Hidden, TO_SERVER);
     let health_check = socket(Holder::Client, "10.0.0.1:62500>10.0.0.2:80");
@@ -284,9 +295,50 @@ fn a_close_is_a_hit_only_if_the_client_makes_or_notices_it() {
             on_both(DEAD_PROCESS).reset(client()).before(orphan(FinWait1, server())),
             NONE,
         ),
-        // Documented limits.
-        ("the client closes, even as a clean-up", dead_host().before(client()).close(TO_SERVER), "client client?"),
+        // A documented limit.
         ("another machine only reads the close", on_server(DEAD_PROCESS).reset(server()), NONE),
+    ]);
+}
+
+#[test]
+fn a_clients_own_close_is_a_hit_only_if_it_awaits_the_answer_or_has_noticed_the_fault() {
+    let closes = |kind| on_client(kind).before(client()).close(TO_SERVER);
+    let unread_fin = Socket { unread: 1, ..received(1, client()) };
+    let after_ms = |ms_since_received| Socket { ms_since_received, ..client() };
+    let with_probes = Socket { unanswered_probes: 3, ..client() };
+    let half_closed = in_state(FinWait1, client());
+    check(vec![
+        ("an idle client exits", closes(Kind::DeadHost).after(orphan(FinWait1, client())), NONE),
+        ("the same, under another kind", closes(HUNG).destroyed(client()), NONE),
+        ("the same, on another machine", on_server(Kind::DeadHost).throughout(server()).close(TO_SERVER), NONE),
+        ("it aborts the connection", closes(Kind::DeadHost).destroyed(client()), NONE),
+        ("it shuts down its sending side and waits", closes(Kind::DeadHost).after(half_closed), "client"),
+        ("it had done that before the fault", dead_host().throughout(half_closed).close(TO_SERVER), NONE),
+        ("it then misses the server's close", dead_host().throughout(half_closed).close(FROM_SERVER), "client"),
+        ("the kernel has given up on keepalives", closes(Kind::DeadHost).destroyed(with_probes), "client"),
+        ("it exits before that", closes(Kind::DeadHost).after(orphan(FinWait1, with_probes)), NONE),
+        ("it has read the fault's FIN", closes(DEAD_PROCESS).destroyed(received(1, client())), "client"),
+        (
+            "the same, while its FIN is on the way",
+            closes(DEAD_PROCESS).after(orphan(LastAck, received(1, client()))),
+            "client",
+        ),
+        ("it has not read the fault's FIN", closes(DEAD_PROCESS).destroyed(unread_fin), NONE),
+        ("the same, while its FIN is on the way", closes(DEAD_PROCESS).after(orphan(LastAck, unread_fin)), NONE),
+        ("it reacts to the fault's RST", closes(DEAD_PROCESS).destroyed(after_ms(250)), "client"),
+        ("it closes long after the RST", closes(DEAD_PROCESS).destroyed(after_ms(251)), NONE),
+        ("the last state of its socket is unknown", closes(DEAD_PROCESS), NONE),
+    ]);
+}
+
+#[test]
+fn the_backend_of_a_published_port_is_no_witness() {
+    let published = || Case::new("10.0.0.9", Kind::DeadHost, "10.0.0.9:8080").through_dnat("10.0.0.9:8080");
+    let dialled = socket(Holder::Client, "10.0.0.1:40000>10.0.0.9:8080");
+    check(vec![
+        ("data from the backend", published().data(FROM_SERVER), "10.0.0.1"),
+        ("data to the backend", published().data(TO_SERVER), "10.0.0.1"),
+        ("a client whose socket is visible", published().throughout(dialled).data(FROM_SERVER), "client"),
     ]);
 }
 

@@ -1,0 +1,19 @@
+//! Renders the last line of a run with a COMMAND.
+
+use super::flap;
+use crate::fault::ProgramScope;
+use crate::inject::{FaultEvidence, HealedFault};
+
+/// The packets that a fault has matched, if they are hits.
+pub(crate) fn counts(evidence: &FaultEvidence) -> String {
+    let dropped = evidence.dropped.map(|dropped| format!(", and dropped {}", dropped.total())).unwrap_or_default();
+    format!("matched {}{dropped}", evidence.hits().unwrap_or_default())
+}
+
+/// The verdict of a tested fault, with its evidence.
+pub(crate) fn tested(healed: &HealedFault, scope: Option<&ProgramScope>) -> String {
+    let mut parts = vec![healed.evidence.describe_hits(scope)];
+    parts.extend(healed.flap.as_ref().map(flap::activity));
+    parts.push(counts(&healed.evidence));
+    format!("tested: {}", parts.join("; "))
+}

@@ -55,7 +55,7 @@ impl Command {
         Ok(Some(Self { program: program.clone(), arguments: arguments.to_vec(), privilege, own_session, inside: None }))
     }
 
-    /// Whether it lacks what root usually has, and cannot regain it as another user can through `ping` or `sudo`.
+    /// Whether the command runs as root without capabilities. Unlike another user, it cannot gain any from a program file.
     pub(super) fn is_root_without_capabilities(&self) -> bool {
         self.privilege == Privilege::Dropped(None) && geteuid().is_root()
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 
 use super::is_out_of_resources;
-use super::netns::NetNs;
+use super::netns::{NetNs, NetNsLocator};
 use super::process::table::ProcessTable;
 use crate::id::{NetnsId, ProcessId};
 
@@ -50,6 +50,23 @@ pub(crate) fn all(processes: Arc<ProcessTable>) -> Result<impl Iterator<Item = R
 pub(crate) fn with_id(id: NetnsId) -> Result<NetNs> {
     let mut namespaces = all(Arc::default())?.flatten().map(|found| found.ns);
     namespaces.find(|ns| ns.id().ok() == Some(id)).context("the namespace is gone")
+}
+
+/// Refers to a namespace without keeping it alive.
+pub(crate) struct WeakNetNs {
+    locator: NetNsLocator,
+    id: NetnsId,
+}
+
+impl WeakNetNs {
+    pub(crate) fn of(ns: &NetNs) -> Result<Self> {
+        Ok(Self { locator: ns.locator()?, id: ns.id()? })
+    }
+
+    /// `None` if the namespace has neither a name nor a process any more.
+    pub(crate) fn open(&self) -> Option<NetNs> {
+        self.locator.open().or_else(|_| with_id(self.id)).ok()
+    }
 }
 
 fn open_if_new(origin: Origin, seen: &mut HashSet<NetnsId>) -> Option<Result<Found>> {

@@ -142,11 +142,11 @@ pub struct ProgramSockets {
     pub cgroups: Vec<ControlGroup>,
     /// The priorities that identify the sockets which are older than the cgroups.
     pub tags: Vec<u32>,
-    /// Those of the older sockets whose datagrams can lose that priority.
+    /// The older UDP sockets, whose priority an `IP_TOS` message can replace.
     pub udp_ports: Vec<MarkedPort>,
 }
 
-/// Identifies a UDP socket. The mark tells it from a later socket that reuses the port.
+/// Identifies a UDP socket. The mark distinguishes the socket from a later socket that reuses the port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MarkedPort {
     /// Its local port.

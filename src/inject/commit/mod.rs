@@ -106,7 +106,8 @@ fn recompile_for_removed_devices(planned: &mut FaultPlans) -> Result<bool> {
 /// Like [`commit`], but calls `ready` between validation and commit. Also removes the local shares of the `obsolete`
 /// partitions, which are being replaced on another host.
 ///
-/// Nothing is staged, because `ready` may block for a long time and a process killed meanwhile must leave no rules.
+/// Nothing is staged before `ready` returns, because it may block for a long time and a process killed meanwhile must leave
+/// no rules. A scoped replacement is rebuilt afterwards, so it commits slightly late.
 ///
 /// # Errors
 /// Returns the first error from the kernel or from `ready`, after rolling back.

@@ -217,10 +217,13 @@ impl Backend for LocalBackend {
     }
 
     fn needs_watch(&self) -> bool {
-        self.fault().active_parts().any(|part| part.plan.place.origin.can_restart() || part.leaks.is_started())
+        let mut parts = self.fault().active_parts();
+        parts
+            .any(|part| part.plan.place.origin.can_restart() || part.leaks.is_started() || part.witnesses.needs_watch())
     }
 
     fn watch(&self) -> Vec<EarlyEnd> {
+        self.fault().active_parts().for_each(|part| part.witnesses.watch());
         self.view().detect(&[Stage::Watch]).early_ends
     }
 

@@ -108,7 +108,8 @@ pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, routes: &Ro
         }
         Kind::Unreachable(_) if fault.direction.to() && fault.proto != Proto::Udp => {
             notes.push(Note::difference(
-                "for a client on this machine, a blocking or IPv6 connect fails only after 1 s, when it repeats its SYN",
+                "if the client and the rules are on the same machine, an IPv6 or blocking IPv4 connect() fails only \
+                 after 1 s, when the SYN is retransmitted; across a real link it fails immediately",
             ));
         }
         Kind::DeadHost if fault.direction.to() && routes.has_routed_peer && fault.scope.is_none() => {

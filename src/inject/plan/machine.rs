@@ -18,7 +18,7 @@ const MAX_LISTED: usize = 4;
 
 /// The parts of [`Resolved`](super::Resolved) that this step needs.
 #[derive(Clone, Copy)]
-pub(super) struct Known<'a> {
+pub(super) struct MachineInputs<'a> {
     /// The names of the peers that stand for their devices.
     pub(super) machines: &'a BTreeSet<String>,
     pub(super) login_addresses: &'a [IpAddr],
@@ -27,7 +27,7 @@ pub(super) struct Known<'a> {
 /// Adds the machines' other addresses to the peers, and their devices and routes to the facts.
 pub(super) fn include(
     snapshot: &Snapshot,
-    Known { machines, login_addresses }: Known,
+    MachineInputs { machines, login_addresses }: MachineInputs,
     fault: &mut Fault,
     facts: &mut NetnsFacts,
     may_ping: bool,
@@ -61,7 +61,7 @@ pub(super) fn include(
     let mut notes = Vec::from_iter(still_reachable(&others));
     for address in of_logins {
         notes
-            .push(Note::difference(format!("the peer stays reachable at {address}, which carries the SSH connection")));
+            .push(Note::difference(format!("the peer is still reachable at {address}; leave that address unblocked, because your SSH connection uses it")));
     }
     notes.extend(routing::notes(fault, facts));
     notes.extend(multicast::note(snapshot, fault, facts)?);

@@ -27,7 +27,7 @@ use std::net::IpAddr;
 use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
 
-use self::machine::Known;
+use self::machine::MachineInputs;
 use self::routes::Routes;
 use super::netns::processes::Processes;
 use super::read::nftables::Nftables;
@@ -111,8 +111,8 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
         processes =
             process::include(namespace, request, resolved.may_move_servers, &mut fault, &mut facts, &mut notes)?;
     }
-    let known = Known { machines: &resolved.machines, login_addresses: &resolved.login_addresses };
-    notes.extend(machine::include(snapshot, known, &mut fault, &mut facts, nftables.is_readable())?);
+    let inputs = MachineInputs { machines: &resolved.machines, login_addresses: &resolved.login_addresses };
+    notes.extend(machine::include(snapshot, inputs, &mut fault, &mut facts, nftables.is_readable())?);
 
     // What the rules must spare.
     facts.spared_neighbours = except::spared_neighbours(snapshot, &fault, &facts)?;

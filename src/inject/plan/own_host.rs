@@ -22,8 +22,8 @@ pub(super) fn etcd_member_note(request: &FaultRequest, fault: &Fault, facts: &Ne
     let at_port = |host: &&ResolvedPeer| ResolvedPeer { ports: Some(Ports::single(port)), ..(*host).clone() };
     let peers = shell::quote(joined(hosts.iter().map(at_port), ","));
     Some(Note::bystander(format!(
-        "the target runs the member {member}, so all of its traffic is affected; to affect only etcd's clients, use the \
-         peer {peers}"
+        "an etcd:// peer covers each member's whole host, and the target runs the member {member}, so the fault affects \
+         all of the target's traffic; to affect only etcd's client port, use the peer {peers}"
     )))
 }
 
@@ -53,6 +53,7 @@ pub(super) fn listener_note(snapshot: &Snapshot, fault: &Fault) -> Result<Option
     }
     let option = shell::option("--except", joined(&affected, ","));
     Ok(Some(Note::bystander(format!(
-        "the target's own listener on that port is affected too; to spare it, add {option}"
+        "the peer covers this port on every host, so the fault also affects the target's own listener; to exclude that \
+         listener, add {option}"
     ))))
 }

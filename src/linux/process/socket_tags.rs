@@ -4,7 +4,8 @@
 //! mark, it does not influence routing or NAT. The low bits keep the socket's own priority, which selects a queue.
 //!
 //! An `IP_TOS` control message, which QUIC libraries send, replaces the priority of its datagram. So a UDP socket is also
-//! identified by its port and a mark, which no control message of that kind changes.
+//! identified by its port. That alone would match a later program that reuses the port, so the socket gets a mark too, in
+//! a bit by which no common program routes.
 
 use std::io;
 
@@ -74,11 +75,15 @@ fn mark_if_udp(socket: &Socket) -> io::Result<Option<MarkedPort>> {
 /// Restores the priorities and marks of a process's sockets, as far as possible.
 pub(crate) fn remove(pid: ProcessId) {
     for (_, socket) in ip_sockets(pid).map_while(Result::ok) {
-        if let Some(tag) = priority(&socket).ok().filter(|tag| tag & TAG_MASK == TAG && is_callers(&socket)) {
+        if !is_callers(&socket) {
+            continue;
+        }
+        if let Some(tag) = priority(&socket).ok().filter(|tag| tag & TAG_MASK == TAG) {
             let _ = set_priority(&socket, tag & OWN_PRIORITY);
-            if socket.mark().is_ok_and(|mark| mark == OLDER_UDP_MARK) {
-                let _ = socket.set_mark(0);
-            }
+        }
+        let is_udp = socket.r#type().is_ok_and(|kind| kind == Type::DGRAM);
+        if is_udp && socket.mark().is_ok_and(|mark| mark == OLDER_UDP_MARK) {
+            let _ = socket.set_mark(0);
         }
     }
 }

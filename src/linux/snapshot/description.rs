@@ -33,6 +33,7 @@ const ROOT: u32 = 0;
 /// A namespace. Process IDs must be unique among it and the other namespaces of its host.
 #[derive(Clone, Default)]
 pub(crate) struct Description {
+    lacks_udp_diag: bool,
     interfaces: Vec<Interface>,
     addresses: Vec<Address>,
     neighbours: Vec<Neighbour>,
@@ -53,6 +54,11 @@ pub(crate) fn ends(text: &str) -> Ends {
 }
 
 impl Description {
+    /// Its kernel cannot list UDP sockets.
+    pub(crate) fn without_udp_diag(self) -> Self {
+        Self { lacks_udp_diag: true, ..self }
+    }
+
     /// A host with a loopback device, and an Ethernet device that has these addresses.
     pub(crate) fn host(addresses: &str) -> Self {
         let mut host = Self::default();
@@ -209,6 +215,7 @@ impl Source for Description {
     }
 
     fn listeners(&self, protocol: Protocol) -> Result<Vec<Served>> {
+        anyhow::ensure!(!self.lacks_udp_diag || protocol != Protocol::Udp, nix::errno::Errno::ENOENT);
         Ok(self.listeners.iter().copied().filter(|listener| listener.protocol == protocol).collect())
     }
 

@@ -15,8 +15,8 @@ use super::statements::{
 };
 use super::verdict_chains::count;
 use super::{
-    Base, Chain, Compiler, FIRST, Failure, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, Table, Verdict, Way, chain,
-    mentions, rule, sets, when, with_extra,
+    Base, Chain, Compiler, FIRST, Failure, Family, Hook, Ip, Key, Order, Rule, Ruleset, Set, Stmt, Table, Verdict, Way,
+    chain, mentions, rule, sets, when, with_extra,
 };
 use crate::fault::{Direction, HEALTH_CHECK_PORTS, HitCheck, Proto, SocketOwner};
 
@@ -43,6 +43,8 @@ const ECHO_SEQUENCE: Key = Key::Raw(Base::Transport, 48, 16);
 pub enum Recorded {
     /// A SYN or SYN-ACK, a packet other than TCP, or a refusal.
     NewFlow,
+    /// A SYN or datagram with which a failed process begins a flow, such as a reconnect.
+    Outgoing,
     /// Data.
     Data,
     /// A FIN or an RST without data.
@@ -56,17 +58,30 @@ pub enum Recorded {
 }
 
 impl Recorded {
-    const ALL: [Self; 6] =
-        [Self::NewFlow, Self::Data, Self::Close, Self::BareAck, Self::NeighbourRequest, Self::HealthCheck];
+    const ALL: [Self; 7] = [
+        Self::NewFlow,
+        Self::Outgoing,
+        Self::Data,
+        Self::Close,
+        Self::BareAck,
+        Self::NeighbourRequest,
+        Self::HealthCheck,
+    ];
 
     /// `None` if the set records nothing.
     pub fn of_set(set: &Set) -> Option<Self> {
         Self::ALL.into_iter().find(|event| event.set_names().contains(&set.name))
     }
 
+    /// Whether the rules can record this event.
+    pub fn is_in(self, rules: &Ruleset) -> bool {
+        rules.tables.iter().flat_map(|table| &table.sets).any(|set| Self::of_set(set) == Some(self))
+    }
+
     fn set_names(self) -> [&'static str; 2] {
         match self {
             Self::NewFlow => ["hit_new4", "hit_new6"],
+            Self::Outgoing => ["hit_outgoing4", "hit_outgoing6"],
             Self::Data => ["hit_data4", "hit_data6"],
             Self::Close => ["hit_closes4", "hit_closes6"],
             Self::BareAck => ["hit_acks4", "hit_acks6"],
@@ -77,7 +92,7 @@ impl Recorded {
 
     fn key(self, ip: Ip) -> Vec<Key> {
         match self {
-            Self::NewFlow | Self::Data | Self::Close | Self::BareAck => {
+            Self::NewFlow | Self::Outgoing | Self::Data | Self::Close | Self::BareAck => {
                 vec![ip.saddr(), Key::Sport, ip.daddr(), Key::Dport]
             }
             Self::NeighbourRequest | Self::HealthCheck => vec![ip.saddr()],
@@ -178,22 +193,30 @@ impl Compiler<'_> {
             rules.push(rule([is_broadcast, Stmt::Do(Verdict::Return)]));
         }
         if way == Way::From {
-            rules.extend(when(&self.begun_by_peers_process(), &Stmt::Do(Verdict::Return)));
+            rules.extend(self.record_outgoing());
         }
         rules.push(rule([goto(RECORD)]));
         rules
     }
 
-    /// The alternative conditions for the first packet of a flow that a failed process begins, such as a reconnect. No
-    /// other program need be waiting for it. With a scope, the rules match only the packets that one receives.
-    fn begun_by_peers_process(&self) -> Vec<Vec<Stmt>> {
+    /// With a scope, the rules match only the packets that the scope's program receives, so they need no further evidence.
+    fn record_outgoing(&self) -> Vec<Rule> {
         let is_process = self.fault.kind.needs_port() || self.facts.processes.is_some();
-        if !is_process || self.fault.scope.is_some() {
+        if !is_process || self.fault.scope.is_some() || self.fault.kind == Failure::Hush {
             return Vec::new();
         }
-        let mut packets = vec![vec![opens_connection()]];
-        packets.extend(self.opened().map(|is_own| vec![is_own, is_not_tcp()]));
-        packets
+        let mut first_packets = vec![vec![opens_connection()]];
+        first_packets.extend(self.opened().map(|is_own| vec![is_own, is_not_tcp()]));
+
+        let mut rules = Vec::new();
+        for conditions in first_packets {
+            for ip in self.matched_ips() {
+                rules.push(rule(
+                    conditions.iter().cloned().chain([Recorded::Outgoing.add(ip), Stmt::Do(Verdict::Return)]),
+                ));
+            }
+        }
+        rules
     }
 
     /// Whether a request for a peer's MAC address ends in this table. Other hosts of the link receive it too.

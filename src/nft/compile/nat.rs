@@ -151,7 +151,7 @@ impl Compiler<'_> {
             .then(|| rule([has_tag(tags::FORGED_TAG), is_probe, Stmt::NoTrack]))
     }
 
-    /// Keeps this host's bare ACKs to a dead process from DNAT, after which the output hook would drop them. They then
+    /// Exempts this host's bare ACKs to a dead process from DNAT, after which the output hook would drop them. They then
     /// reach lo, where playdead reads from them which sequence number a client expects of the FIN.
     pub(super) fn untrack_acks(&self) -> Chain {
         let mut rules = Vec::new();

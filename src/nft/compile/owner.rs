@@ -9,8 +9,10 @@ use crate::fault::{NetnsFacts, Proto, SocketOwner};
 
 /// The sets that hold the endpoints of [`SocketOwner::SharedUsers`], as address, protocol and port.
 pub const ENDPOINT_SETS: [&str; 2] = ["endpoints4", "endpoints6"];
-/// The sets of the sockets that a moved process already had.
-const OLDER_SOCKETS: [&str; 2] = ["older_sockets", "older_udp_ports"];
+/// The set that holds the tags of the sockets that a moved process already had.
+const OLDER_SOCKETS: &str = "older_sockets";
+/// The set that holds the ports and marks of the UDP sockets among them.
+const OLDER_UDP_PORTS: &str = "older_udp_ports";
 
 impl Compiler<'_> {
     /// Tags the packets of the processes' outgoing connections. The owner of a socket is known in the output hook, but
@@ -78,7 +80,7 @@ impl Compiler<'_> {
     /// The alternative conditions that match a packet from one of the owner's sockets.
     fn matches_sender(&self, owner: &SocketOwner) -> Vec<Stmt> {
         let mut alternatives: Vec<_> = owner.cgroups().iter().cloned().map(Stmt::Opened).collect();
-        for set in OLDER_SOCKETS.iter().filter_map(|name| self.set(name)) {
+        for set in [OLDER_SOCKETS, OLDER_UDP_PORTS].iter().filter_map(|name| self.set(name)) {
             alternatives.push(Stmt::In(set.key.clone(), set.name));
         }
         if let SocketOwner::Users(ids) | SocketOwner::SharedUsers(ids, _) = owner {
@@ -101,7 +103,7 @@ impl Compiler<'_> {
 /// The sets that identify the sockets of the peers' processes. Empty ones are left out.
 pub(super) fn sets(facts: &NetnsFacts) -> Vec<Set> {
     match &facts.processes {
-        Some(SocketOwner::Moved { program, .. }) => tags::of_older_sockets(OLDER_SOCKETS, program),
+        Some(SocketOwner::Moved { program, .. }) => tags::of_older_sockets(OLDER_SOCKETS, OLDER_UDP_PORTS, program),
         Some(SocketOwner::SharedUsers(_, endpoints)) => {
             let mut sets = Vec::new();
             for ip in Ip::BOTH {

@@ -28,8 +28,9 @@ pub const FORGED_TAG: u32 = 0x7100_0010;
 pub const FORGED_MARK: u32 = 0x60;
 /// The bits in which to look for [`FORGED_MARK`]. Other programs may have changed the rest.
 pub const FORGED_MARK_BITS: u32 = 0x7f;
-/// The mark of an older UDP socket that has none of its own (`linux::process::socket_tags`).
-pub const OLDER_UDP_MARK: u32 = 0x61;
+/// The mark of an older UDP socket that has none of its own (`linux::process::socket_tags`). It uses a bit of
+/// [`FORGED_MARK`].
+pub const OLDER_UDP_MARK: u32 = 0x40;
 
 /// Rerouted to lo, to be dropped there.
 pub(super) const DOOMED: u32 = 0x7100_0020;
@@ -90,7 +91,7 @@ pub(super) fn lacks_tag(tag: u32) -> Stmt {
 }
 
 /// The sets of a program's older sockets: by their tags, and by their UDP ports. Empty ones are left out.
-pub(super) fn of_older_sockets([tags, udp_ports]: [&'static str; 2], program: &ProgramSockets) -> Vec<Set> {
+pub(super) fn of_older_sockets(tags: &'static str, udp_ports: &'static str, program: &ProgramSockets) -> Vec<Set> {
     let by_tag = program.tags.iter().map(|tag| Element::one(&[&tag.to_ne_bytes()])).collect();
     let mut by_port = Vec::new();
     for MarkedPort { port, mark } in &program.udp_ports {

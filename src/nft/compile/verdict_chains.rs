@@ -132,7 +132,11 @@ impl Compiler<'_> {
             Failure::DeadHost => count_and_drop(way, drop, vec![]),
             Failure::Lossy(loss) => lost(loss, way, drop),
             Failure::Slow(_) => Vec::new(),
-            Failure::Hush => [vec![data_without_fin()], count_and_drop(way, drop, vec![has_flags(FIN | RST)])].concat(),
+            Failure::Hush => {
+                let mut rules = vec![data_without_fin()];
+                rules.extend(count_and_drop(way, drop, vec![has_flags(FIN | RST)]));
+                rules
+            }
             Failure::HungProcess(_) => {
                 let lost = [vec![has_flags(FIN | RST)], vec![opens_connection()], carries_data(), vec![is_udp()]];
                 let lost = lost.into_iter().flat_map(|conditions| count_and_drop(way, drop, conditions));

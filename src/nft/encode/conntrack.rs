@@ -29,10 +29,16 @@ pub fn request_connections() -> Vec<u8> {
 
 /// Parses an `IPCTNL_MSG_CT_NEW` message. Returns `None` unless it is an established TCP connection.
 pub fn parse_established(message: &[u8]) -> Option<TrackedConnection> {
-    const TCP: &[u8] = &[6];
     const ESTABLISHED: &[u8] = &[3];
     let (_, connection) = read(message)?;
     let state = connection.inside(4).inside(1).get(1)?;
+    if state == ESTABLISHED { parse_tracked(message) } else { None }
+}
+
+/// Like [`parse_established`], for a TCP connection in any state.
+pub fn parse_tracked(message: &[u8]) -> Option<TrackedConnection> {
+    const TCP: &[u8] = &[6];
+    let (_, connection) = read(message)?;
     // The tuple of one direction: 1 is the original direction, and 2 the reply.
     let ends = |direction: u16| {
         let addresses = connection.inside(direction).inside(1);
@@ -48,5 +54,5 @@ pub fn parse_established(message: &[u8]) -> Option<TrackedConnection> {
     };
     let (from, to) = ends(1)?;
     let (server, client) = ends(2)?;
-    (state == ESTABLISHED).then_some(TrackedConnection { from, to, server, client })
+    Some(TrackedConnection { from, to, server, client })
 }

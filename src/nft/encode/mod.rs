@@ -12,7 +12,7 @@ mod parse;
 mod sets;
 
 pub use batch::{Builder, Finalized, HEALING, Sent};
-pub use conntrack::{TrackedConnection, parse_established, request_connections};
+pub use conntrack::{TrackedConnection, parse_established, parse_tracked, request_connections};
 pub use nat::{Dnat, has_snat, parse_dnat, xt_dnat_address};
 pub use netlink::messages;
 pub(crate) use parse::Attributes;

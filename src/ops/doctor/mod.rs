@@ -184,8 +184,9 @@ fn try_socket_lists(snapshot: &Snapshot) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (protocol, module) in [(Protocol::Tcp, "tcp_diag"), (Protocol::Udp, "udp_diag")] {
         if let Err(error) = snapshot.listeners(protocol) {
-            let found = format!("cannot list sockets: {}", error.root_cause());
-            let finding = Finding::new(module, Severity::Missing, found).costs("faults on a local process fail");
+            let found = format!("the kernel failed to list sockets: {}", error.root_cause());
+            let finding = Finding::new(module, Severity::Missing, found)
+                .costs("process faults (dead-process, hung-process, hush) fail for a server in the target");
             findings.push(finding.mend(format!("modprobe {module}")));
         }
     }
@@ -223,4 +224,20 @@ pub(crate) fn example_fault(kind: Kind) -> Fault {
     let mut fault = Fault { kind, direction: Direction::Both, since: "2026-01-01T00:00:00Z".into(), ..share };
     fault.name = Name::made_up(kind, "example", fault.digest());
     fault
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::linux::snapshot::description::Description;
+
+    #[test]
+    fn a_kernel_without_udp_diag_does_not_pass() {
+        let host = Description::host("10.0.0.1/24");
+        assert!(try_socket_lists(&host.snapshot()).is_empty());
+
+        let findings = try_socket_lists(&host.without_udp_diag().snapshot());
+        let found: Vec<_> = findings.iter().map(|one| (one.state, one.mend.as_deref())).collect();
+        assert_eq!(found, [(Severity::Missing, Some("modprobe udp_diag"))]);
+    }
 }

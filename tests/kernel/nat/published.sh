@@ -44,3 +44,28 @@ test_the_server_is_not_named_as_a_witness() {
     says 'tested: hit by a program at 10.61.0.2;'
   done
 }
+
+# on_host CODE ARGUMENT...
+on_host() { ends "$1" nsenter --net=/run/netns/host "$PLAYDEAD" "${@:2}"; }
+
+FAULTS=(10.61.0.1:2379 10.62.0.2:2380 ':2380 --netns inside')
+
+# tier: slow
+test_a_quiet_subscriber_that_reads_eof_counts() {
+  for fault in "${FAULTS[@]}"; do
+    # shellcheck disable=SC2086 # A peer and flags.
+    on_host 0 dead-process $fault --after 500ms --require-hits -- sh -c '! redis-cli -h 10.61.0.1 -p 2379 subscribe quiet'
+    says 'tested: hit by redis-cli'
+  done
+}
+
+# tier: slow
+test_an_earlier_clients_request_is_no_hit() {
+  local client='exec 3<>/dev/tcp/10.61.0.1/2379; until grep -q active log; do sleep 0.05; done; echo PING >&3; sleep 0.5'
+  for fault in "${FAULTS[@]}"; do
+    # shellcheck disable=SC2086 # A peer and flags.
+    nsenter --net=/run/netns/host "$PLAYDEAD" dead-host $fault --after 300ms --require-hits -- bash -c "$client" 2>log
+    # shellcheck disable=SC2086 # A peer and flags.
+    on_host 3 dead-host $fault --require-hits -- sleep 2
+  done
+}

@@ -31,7 +31,7 @@ test_a_sound_run_prints_the_fault_and_the_verdict() {
   local client='timeout 0.3 redis-cli -h 10.0.0.2 ping >/dev/null 2>&1; true'
   for where in '--netns n1 --inside' '--netns n2' '' '--scope command'; do
     for fault in {dead-host,dead-process,hung-process,unreachable}' 10.0.0.2:6379' 'dead-host 10.0.0.2' \
-      'lossy 10.0.0.2 --percent 100' 'flap dead-host 10.0.0.2 --down 1m --up 1m'; do
+      'lossy 10.0.0.2:6379 --percent 100' 'flap dead-host 10.0.0.2 --down 1m --up 1m'; do
       # shellcheck disable=SC2086 # Arguments.
       is_sound $fault $where -- sh -c "$client"
     done
@@ -108,7 +108,7 @@ test_a_root_command_without_capabilities_is_told_about_privileged() {
   hosts 1
   local ping='ping -qc1 -W0.2 10.0.0.1'
   ends 2 playdead dead-host 10.0.0.1 -- $ping
-  says 'Operation not permitted'
+  says 'socket: Operation not permitted'
   is_sound dead-host 10.0.0.1 "$(suggested 'add (--privileged)')" -- sh -c "! $ping >/dev/null"
 }
 
@@ -129,7 +129,7 @@ test_no_advice_is_to_block_the_address_of_the_ssh_connection() {
   export SSH_CONNECTION
   ends 0 playdead dead-host 10.0.1.1 --netns n1 --for 1ms
   ends 0 playdead dead-host 10.0.1.1 "$(suggested 'reachable at (.*); add')" --netns n1 --for 1ms
-  [[ $said != *'; add'* ]]
+  [[ $said != *'; add '* ]]
 
   ends 2 playdead dead-host 10.0.0.1 --netns n1 --for 1ms
   ends 0 playdead dead-host 10.0.0.1 --netns n1 --except "$(suggested '--except.([^)]+)')" --for 1ms
@@ -153,4 +153,20 @@ test_a_unit_is_suggested_only_if_it_is_a_system_unit() {
   has_no_notes dead-process :8003 :8004 --dry-run
   ends 0 playdead dead-process :8001 --dry-run
   has_no_notes dead-process "$(suggested 'use the peer (\S+)')" --dry-run
+}
+
+# playdead cannot tell the replica's connections from those of the Sentinel on its host.
+# tier: slow
+test_a_replica_that_can_reconnect_is_reported_with_the_option_that_stops_it() {
+  hosts 2
+  spawn 1 master redis-server --protected-mode no --save '' --repl-diskless-sync-delay 0
+  spawn 2 replica redis-server --protected-mode no --save '' --replicaof 10.0.0.1 6379
+  echo 'sentinel monitor main 10.0.0.1 6379 1' >sentinel.conf
+  spawn 2 sentinel redis-server sentinel.conf --sentinel
+  eventually sh -c 'redis-cli -h 10.0.0.1 info replication | grep online && redis-cli -h 10.0.0.1 client list | grep sentinel'
+
+  ends 0 playdead dead-process 10.0.0.2:6379 --netns n1 --dry-run
+  ends 0 playdead dead-process 10.0.0.2:6379 --netns n1 --connects-to "$(suggested 'add --connects-to (\S+)')" -- \
+    sh -c 'sleep 2; redis-cli -h 10.0.0.1 info replication'
+  says connected_slaves:0
 }

@@ -70,6 +70,31 @@ test_a_client_that_shuts_down_its_sending_side_and_waits_counts() {
 }
 
 # tier: slow
+test_a_half_closed_client_that_gives_up_and_exits_counts() {
+  ip link set lo up
+  program '' server
+  tell server 'serve(80)'
+  ends 0 playdead dead-host :80 --after 1s --require-hits -- python3 -Ic '
+import socket, time
+client = socket.create_connection(("127.0.0.1", 80))
+time.sleep(2)
+client.shutdown(socket.SHUT_WR)
+time.sleep(1.5)'
+}
+
+# The commit cannot wait for ACKs, so the client's last request may be older than the fault.
+# tier: slow
+test_a_busy_client_that_gives_up_counts_for_a_scheduled_fault() {
+  client_and_server
+  for host in 10.0.0.2 fd00::2; do
+    tell client "thread = in_background(query_until_error, c := connect('$host')); c.settimeout(0.5)"
+    hold dead-host $host --netns n1 --at "$(date -ud '+1 second' +%FT%T.%3NZ)"
+    tell client 'thread.join()'
+    release
+  done
+}
+
+# tier: slow
 test_a_client_whose_keepalives_time_out_counts() {
   client_and_server
   ip netns exec n1 sysctl -q net.ipv4.tcp_keepalive_{time=1,intvl=1,probes=1}

@@ -205,20 +205,26 @@ test_an_etcd_that_redials_itself_at_another_address_does_not_test_itself() {
   says 'that a program caused or noticed'
 }
 
-test_a_dead_servers_own_connects_and_datagrams_are_no_hits() {
-  client_and_server
-  tell client 'serve(80); udp = bind("10.0.0.1", socket.SOCK_DGRAM)'
+test_a_dead_servers_own_connects_and_datagrams_count_only_for_a_program_that_listens() {
+  ip link set lo up
+  program '' server
+  program '' other
+  tell server 'serve(7000)'
   for kind in dead-process hung-process; do
-    hold $kind 10.0.0.2:80 --netns n2
-    tell server "contact('10.0.0.1', socket.SOCK_STREAM); contact('10.0.0.1', socket.SOCK_DGRAM)"
-    is_untested
-    says 'that a program caused or noticed'
-  done
+    for type in STREAM DGRAM; do
+      hold $kind 127.0.0.1:7000
+      tell server "contact('::1', socket.SOCK_$type)"
+      is_untested
+      says 'that a program caused or noticed'
 
-  hold dead-process 10.0.0.2:80 --netns n1 --connects-to 80
-  tell server "contact('10.0.0.1', socket.SOCK_STREAM)"
-  is_untested
-  says 'that a program caused or noticed'
+      hold $kind 127.0.0.1:7000
+      tell other "s = bind('::1', socket.SOCK_$type)"
+      tell server "contact('::1', socket.SOCK_$type)"
+      release 0
+      says "tested: hit by python3 (pid ${pids[other]});"
+      tell other 's.close()'
+    done
+  done
 }
 
 # leave_server_retransmitting ADDRESS: the client is gone, and the server has not learned of that.
@@ -266,4 +272,19 @@ test_data_for_an_earlier_client_is_no_hit_on_a_host_with_nat() {
     says "tested: hit by python3 (pid ${pids[client]})"
     tell client 'abort(c)'
   done
+}
+
+test_an_earlier_clients_request_is_no_hit_of_a_partition() {
+  client_and_server
+  nodes 2
+  tell client "c = connect('10.0.0.2')"
+  hold partition n1 n2 --nodes nodes.toml
+  tell client 'c.sendall(b"lost"); wait(0.1); c.close()'
+  playdead dead-host 10.0.0.1 --netns n2 --direction from --proto tcp --name earlier
+  release 0
+
+  hold partition n1 n2 --nodes nodes.toml
+  playdead heal earlier --netns n2
+  eventually has_raw_counts --netns n2
+  is_untested
 }

@@ -252,7 +252,7 @@ test_hush_counts_only_if_the_server_has_stopped() {
   for scope in '' '--scope command'; do
     # shellcheck disable=SC2086 # A flag and its value.
     ends 3 playdead hush localhost:6379 --require-hits $scope -- sh -c 'redis-cli ping; sleep 0.3'
-    says PONG 'matched no packets'
+    says PONG 'matched no packets' --then
   done
 
   program '' watcher

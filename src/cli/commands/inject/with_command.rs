@@ -13,13 +13,18 @@ use crate::cli::child::{Command, Running};
 use crate::cli::privileges::is_other_namespace;
 use crate::cli::{logging, out};
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND};
+use crate::fault::Kind;
 use crate::inject::{Cause, EarlyEnd, FaultEvidence, HealedFault, Verdict};
 use crate::linux::process::signals::{CTRL_C_CODE, Signals, is_terminating, is_wake};
+use crate::ops::Subject;
 use crate::render::fault::HeldUntil;
 use crate::render::verdict::{counts, tested};
 
-const NO_CAPABILITIES: &str =
-    "COMMAND ran as root without capabilities; if it failed with \"Operation not permitted\", add --privileged";
+const NO_CAPABILITIES: &str = "the command ran as root without capabilities, so programs such as ping fail with \
+     \"Operation not permitted\"; to keep the capabilities, add --privileged";
+
+const HUSH_NEEDS_STOP: &str =
+    "hush has hits only after the server has stopped; stop it during the fault, e.g. with --then";
 
 impl Invocation<'_> {
     pub(super) fn run_command(&self, command: &Command) -> Result<ExitCode> {
@@ -101,6 +106,9 @@ impl Invocation<'_> {
             Verdict::Untested => {
                 out::warnings(&evidence.explain(name));
                 self.note_command_outside();
+                if self.is_hush() && self.then.is_none() {
+                    out::note(HUSH_NEEDS_STOP);
+                }
                 if has_failed && self.command.as_ref().is_some_and(Command::is_root_without_capabilities) {
                     out::note(NO_CAPABILITIES);
                 }
@@ -111,6 +119,10 @@ impl Invocation<'_> {
                 }
             }
         }
+    }
+
+    fn is_hush(&self) -> bool {
+        matches!(&self.injection.subject, Subject::Fault { request, .. } if request.kind == Kind::Hush)
     }
 
     fn note_command_outside(&self) {

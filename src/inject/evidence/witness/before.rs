@@ -5,7 +5,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use super::judge::{Flow, NatedFlows, SocketTable};
+use super::judge::{Flow, SocketTable};
 use super::read;
 use crate::fault::{HitCheck, Kind};
 use crate::inject::evidence::surroundings::Surroundings;
@@ -16,7 +16,6 @@ use crate::inject::fault_plan::{FaultPlan, FaultPlans};
 pub(in crate::inject) struct BeforeCommit {
     pub(super) live_senders: HashSet<Flow>,
     pub(super) written_before_wait: HashMap<Flow, u64>,
-    pub(super) nated: NatedFlows,
 }
 
 impl BeforeCommit {
@@ -32,7 +31,6 @@ impl BeforeCommit {
                 if waits_for_acks {
                     reading.written_before_wait = sockets.unacknowledged();
                     wait = wait.max(sockets.time_until_acknowledged(&plan.fault));
-                    wait = wait.max(reading.nated.time_until_acknowledged(&plan.fault));
                 }
             }
             readings.push(reading);
@@ -56,8 +54,10 @@ impl BeforeCommit {
             return SocketTable::default();
         }
         let surroundings = Surroundings::of(plan);
-        let sockets = read::sockets(&surroundings).unwrap_or_default();
-        self.nated = read::nated_flows(plan, &surroundings.target).unwrap_or_default();
+        let mut sockets = read::sockets(&surroundings).unwrap_or_default();
+        if plan.facts.translates && plan.fault.hit_check == HitCheck::Required {
+            sockets.nated.add(surroundings.target.tracked().unwrap_or_default());
+        }
         if can_reset(plan) {
             self.live_senders = sockets.live_senders();
         }

@@ -7,6 +7,7 @@
 //! | --- | --- | --- |
 //! | before the commit | [`BeforeCommit::read`] | [`BeforeCommit`] |
 //! | after the commit, before any connection is closed | [`BeforeCommit::start_search`] | [`WitnessSearch`] |
+//! | periodically | [`WitnessSearch::watch`] | |
 //! | while the rules exist | [`WitnessSearch::read_recording`] | [`Recording`] |
 //! | at any later time | [`WitnessSearch::judge`] | [`Witnesses`] |
 //! | after the heal | [`WitnessSearch::finish`] | |
@@ -30,7 +31,7 @@ pub(crate) use self::ended_clients::UnreadCloses;
 pub(in crate::inject) use self::judge::{Activity, Recording};
 use self::judge::{AtStart, Observations};
 pub(crate) use self::name::Witness;
-use self::read::Started;
+use self::read::ActiveSearch;
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
 use crate::linux::netlink::nft::Nft;
@@ -51,9 +52,16 @@ pub(in crate::inject) struct Witnesses {
 #[derive(Default)]
 pub(in crate::inject) struct WitnessSearch {
     /// `None` if the fault gets no verdict, or the search has finished.
-    started: Mutex<Option<Result<Started, String>>>,
+    started: Mutex<Option<Result<ActiveSearch, String>>>,
     /// The witnesses that earlier readings have found. Their processes may have exited since.
-    found: Mutex<BTreeSet<Witness>>,
+    found: Mutex<Found>,
+}
+
+/// The fields of [`Witnesses`] that outlast a reading.
+#[derive(Default)]
+struct Found {
+    hit_by: BTreeSet<Witness>,
+    only_dropped_close: bool,
 }
 
 impl BeforeCommit {
@@ -67,18 +75,35 @@ impl BeforeCommit {
         if !plan.has_rules() || !plan.fault.hit_check.is_judged() {
             return WitnessSearch::default();
         }
-        let Self { live_senders, written_before_wait, nated } = self;
-        let known = AtStart { activity, live_senders, written_before_wait, nated, ..AtStart::default() };
+        let Self { live_senders, written_before_wait } = self;
+        let known = AtStart { activity, live_senders, written_before_wait, ..AtStart::default() };
         let started = read::start(plan, surroundings, known).map_err(|error| describe_failure(&error));
         WitnessSearch { started: Mutex::new(Some(started)), found: Mutex::default() }
     }
 }
 
 impl WitnessSearch {
-    /// The witnesses so far, if there are any. Searching again could only add names.
+    /// The witnesses so far, if searching again could only add names.
     pub(in crate::inject) fn known(&self) -> Option<Witnesses> {
-        let hit_by = lock(&self.found).clone();
-        (!hit_by.is_empty()).then(|| Witnesses { hit_by, ..Witnesses::default() })
+        let found = lock(&self.found);
+        if found.hit_by.is_empty() || found.only_dropped_close {
+            return None;
+        }
+        Some(Witnesses { hit_by: found.hit_by.clone(), ..Witnesses::default() })
+    }
+
+    /// Whether [`watch`](Self::watch) can find anything.
+    pub(in crate::inject) fn needs_watch(&self) -> bool {
+        matches!(&*lock(&self.started), Some(Ok(search)) if !search.start.clients.is_empty())
+    }
+
+    /// Takes the evidence that would be gone if a client exits before the heal.
+    pub(in crate::inject) fn watch(&self) {
+        if let Some(Ok(search)) = &*lock(&self.started)
+            && let Err(error) = search.clients.sample()
+        {
+            log::debug!("cannot list the clients' sockets: {error:#}");
+        }
     }
 
     /// Reads the evidence that a heal erases, from the plan's tables and those of its `companions`.
@@ -94,7 +119,7 @@ impl WitnessSearch {
             read::add_tables(&mut recording, companion, &Nft::open(&companion.place.ns)?)?;
         }
 
-        if let Some(Ok(Started { servers: Some(servers), .. })) = &*lock(&self.started) {
+        if let Some(Ok(ActiveSearch { servers: Some(servers), .. })) = &*lock(&self.started) {
             recording.listeners = servers.history()?;
             if !recording.closes.is_empty() {
                 recording.before_heal = read::before_heal(plan, servers)?;
@@ -116,13 +141,12 @@ impl WitnessSearch {
             ..Witnesses::default()
         });
 
-        // Better evidence than a dropped close may follow, so `known` must not end the search.
-        if !witnesses.only_dropped_close {
-            let mut found = lock(&self.found);
-            found.append(&mut witnesses.hit_by);
-            witnesses.hit_by.clone_from(&found);
+        let mut found = lock(&self.found);
+        if !witnesses.hit_by.is_empty() {
+            found.only_dropped_close = witnesses.only_dropped_close;
         }
-        witnesses
+        found.hit_by.append(&mut witnesses.hit_by);
+        Witnesses { hit_by: found.hit_by.clone(), only_dropped_close: found.only_dropped_close, ..witnesses }
     }
 
     /// Stops collecting evidence, which keeps other namespaces alive.
@@ -131,7 +155,7 @@ impl WitnessSearch {
     }
 }
 
-fn judge_with_sockets(plan: &FaultPlan, started: &Started, recording: &Recording) -> Result<Witnesses> {
+fn judge_with_sockets(plan: &FaultPlan, started: &ActiveSearch, recording: &Recording) -> Result<Witnesses> {
     let start = &started.start;
     if recording.is_empty() && start.clients.is_empty() {
         return Ok(Witnesses::default());

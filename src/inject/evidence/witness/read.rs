@@ -1,28 +1,30 @@
 //! Reads the judge's input from the kernel. Whether something is a hit is decided only in `judge`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
 use super::client_watch::ClientWatch;
-use super::judge::{AtEnd, AtStart, BeforeHeal, Flow, NatedFlows, Observations, Recording, SocketTable};
+use super::judge::{AtEnd, AtStart, BeforeHeal, Flow, Observations, Receivers, Recording, SocketTable};
 use super::processes::find_processes;
 use super::server_watch::ServerWatch;
-use crate::fault::{Fault, HitCheck, Kind};
+use crate::fault::{HitCheck, Kind};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::read::survey::elements;
+use crate::linux::netlink::conntrack;
 use crate::linux::netlink::nft::Nft;
+use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::{Snapshot, WantedPeer};
 use crate::nft::{Recorded, Set, read_address};
 
 /// The start of a search, and what has collected evidence since.
-pub(super) struct Started {
+pub(super) struct ActiveSearch {
     pub(super) start: AtStart,
-    clients: ClientWatch,
+    pub(super) clients: ClientWatch,
     /// Only for `hush`.
     pub(super) servers: Option<ServerWatch>,
 }
@@ -38,16 +40,23 @@ pub(super) fn sockets(surroundings: &Surroundings) -> Result<SocketTable> {
 }
 
 /// Adds the other ends of the peers' sockets, and returns the namespaces that it has searched. A test's client is usually in
-/// playdead's `own` namespace. Searching the others takes milliseconds each, which is worth it only if hits are required.
+/// playdead's `own` namespace, which may NAT it. Searching the others takes milliseconds each, which is worth it only if
+/// hits are required.
 fn add_clients<'a>(
     table: &mut SocketTable,
-    fault: &Fault,
+    plan: &FaultPlan,
     target: &Snapshot,
     own: &'a NetNs,
 ) -> Result<Vec<Snapshot<'a>>> {
+    let fault = &plan.fault;
+    if plan.facts.translates {
+        table.nated.add(&conntrack::in_any_state(&plan.place.ns)?);
+    }
+
     let mut searched = Vec::new();
     if !table.missing_clients(fault).is_empty() {
         let snapshot = Snapshot::of(own);
+        table.nated.add(&conntrack::in_any_state(own)?);
         table.add_other_ends(snapshot.tcp_sockets().unwrap_or_default());
         searched.push(snapshot);
     }
@@ -63,47 +72,39 @@ fn add_clients<'a>(
     Ok(searched)
 }
 
-fn sockets_with_clients(fault: &Fault, surroundings: &Surroundings) -> Result<SocketTable> {
+fn sockets_with_clients(plan: &FaultPlan, surroundings: &Surroundings) -> Result<SocketTable> {
     let mut table = sockets(surroundings)?;
-    add_clients(&mut table, fault, &surroundings.target, &NetNs::current()?)?;
+    add_clients(&mut table, plan, &surroundings.target, &NetNs::current()?)?;
     Ok(table)
 }
 
-pub(super) fn nated_flows(plan: &FaultPlan, target: &Snapshot) -> Result<NatedFlows> {
-    if !plan.facts.translates {
-        return Ok(NatedFlows::default());
-    }
-    Ok(NatedFlows::of(target.tracked()?))
-}
-
 /// `known` has the fields that were read before the commit.
-pub(super) fn start(plan: &FaultPlan, surroundings: &Surroundings, known: AtStart) -> Result<Started> {
+pub(super) fn start(plan: &FaultPlan, surroundings: &Surroundings, known: AtStart) -> Result<ActiveSearch> {
     let fault = &plan.fault;
     let target = &surroundings.target;
     let own = NetNs::current()?;
     let mut sockets = sockets(surroundings)?;
-    let searched = add_clients(&mut sockets, fault, target, &own)?;
+    let searched = add_clients(&mut sockets, plan, target, &own)?;
 
     let mut start = AtStart {
         is_behind_nat: plan.facts.translates,
-        clients: sockets.clients(fault),
         sockets,
         addresses: target.ips()?.into_iter().collect(),
         ..known
     };
-    start.nated.extend(nated_flows(plan, target)?);
     for peer in surroundings.linked_peers()? {
         start.linked_addresses.extend(peer.ips().unwrap_or_default());
     }
 
+    if !plan.peer_pids.iter().any(|pid| target.processes().own_ancestors().contains(pid)) {
+        start.server_sockets.clone_from(&plan.peer_sockets);
+    }
+    start.clients = start.sockets.clients(fault);
     if !start.clients.is_empty()
         && let Some(program) = &plan.program
     {
         let inodes = program.socket_inodes()?;
         start.clients.retain(|_, inode| inodes.contains(inode));
-    }
-    if !plan.peer_pids.iter().any(|pid| target.processes().own_ancestors().contains(pid)) {
-        start.server_sockets.clone_from(&plan.peer_sockets);
     }
 
     let mut clients = ClientWatch::default();
@@ -111,36 +112,53 @@ pub(super) fn start(plan: &FaultPlan, surroundings: &Surroundings, known: AtStar
     if fault.kind == Kind::Hush {
         servers = Some(ServerWatch::start(fault, target, &start)?);
     } else {
-        let others: Vec<_> = surroundings.linked_peers()?.iter().chain(&searched).collect();
-        clients = ClientWatch::start(&start, target, &others)?;
+        let mut candidates = vec![target];
+        candidates.extend(surroundings.linked_peers()?);
+        candidates.extend(&searched);
+        clients = ClientWatch::start(&start, &candidates)?;
     }
 
     if fault.hit_check == HitCheck::Required {
         let inodes = start.clients.values().copied().collect();
         start.processes = find_processes(target.processes(), inodes, &plan.peer_pids);
+        if Recorded::Outgoing.is_in(&plan.rules) {
+            start.receivers = receivers(target, |_| true)?;
+        }
     }
-    Ok(Started { start, clients, servers })
+    Ok(ActiveSearch { start, clients, servers })
+}
+
+fn receivers(namespace: &Snapshot, is_wanted: impl Fn(&Served) -> bool) -> Result<Receivers> {
+    Ok(namespace.endpoints(&Protocol::ALL, is_wanted)?.iter().map(|served| (served.at, served.inode)).collect())
 }
 
 pub(super) fn before_heal(plan: &FaultPlan, servers: &ServerWatch) -> Result<BeforeHeal> {
-    Ok(BeforeHeal::new(&servers.connections()?, sockets_with_clients(&plan.fault, &Surroundings::of(plan))?))
+    Ok(BeforeHeal::new(&servers.connections()?, sockets_with_clients(plan, &Surroundings::of(plan))?))
 }
 
-pub(super) fn end(plan: &FaultPlan, started: &Started, recording: &Recording) -> Result<AtEnd> {
+pub(super) fn end(plan: &FaultPlan, search: &ActiveSearch, recording: &Recording) -> Result<AtEnd> {
     let fault = &plan.fault;
-    let start = &started.start;
+    let start = &search.start;
     let surroundings = Surroundings::of(plan);
-    let mut sockets = sockets_with_clients(fault, &surroundings)?;
-    sockets.add_linked(&started.clients.sockets_elsewhere()?);
+    let mut sockets = sockets_with_clients(plan, &surroundings)?;
+    // The peers' ends may be gone, and then no longer lead to the clients.
+    sockets.add_linked(&search.clients.sample()?);
     let has_multicast = recording.new_flows.keys().any(|flow| flow.destination.ip().is_multicast());
     let groups = if has_multicast { surroundings.target.multicast_groups()? } else { BTreeSet::new() };
 
-    let mut end = AtEnd { sockets, groups, ..AtEnd::default() };
+    let mut end = AtEnd { sockets, groups, half_closed: search.clients.half_closed(), ..AtEnd::default() };
+    if !recording.outgoing.is_empty() {
+        let ports: HashSet<_> = recording.outgoing.iter().map(|flow| flow.destination.port()).collect();
+        let is_wanted = |listener: &Served| ports.contains(&listener.at.port());
+        end.receivers = receivers(&Snapshot::of(&NetNs::current()?), is_wanted)?;
+        end.receivers.retain(|address, _| !start.is_local(address.ip()));
+        end.receivers.extend(receivers(&surroundings.target, is_wanted)?);
+    }
     let inodes = Observations { fault, start, recording, end: &end }.relevant_inodes();
     end.processes = find_processes(surroundings.target.processes(), inodes, &plan.peer_pids);
 
     let vanished = Observations { fault, start, recording, end: &end }.vanished_cookies();
-    end.destroyed = started.clients.destroyed(&vanished);
+    end.destroyed = search.clients.destroyed(&vanished);
     Ok(end)
 }
 
@@ -171,6 +189,7 @@ fn age(set: &Set, expires_ms: Option<u64>) -> Duration {
 fn add_element(recording: &mut Recording, event: Recorded, key: &[u8], added: Instant) {
     match event {
         Recorded::NewFlow => add_earliest(&mut recording.new_flows, key, added),
+        Recorded::Outgoing => recording.outgoing.extend(parse_flow(key)),
         Recorded::Data => recording.data.extend(parse_flow(key)),
         Recorded::Close => add_earliest(&mut recording.closes, key, added),
         Recorded::BareAck => recording.bare_acks.extend(parse_flow(key)),

@@ -9,6 +9,7 @@ use anyhow::Result;
 
 use super::judge::{AtStart, ListenerHistory, Listeners};
 use crate::fault::{Fault, is_single};
+use crate::linux::namespaces::WeakNetNs;
 use crate::linux::netlink::sockets::{Protocol, Served, Socket};
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::{Snapshot, WantedPeer};
@@ -26,15 +27,17 @@ pub(super) struct ServerWatch {
 
 struct Sampler {
     fault: Fault,
-    /// The target, and the other namespaces of this machine that have a peer.
-    namespaces: Vec<NetNs>,
+    target: NetNs,
+    /// The other namespaces of this machine that have a peer. A test may delete one together with its server.
+    others: Vec<WeakNetNs>,
     history: Mutex<ListenerHistory>,
 }
 
 impl ServerWatch {
     pub(super) fn start(fault: &Fault, target: &Snapshot, start: &AtStart) -> Result<Self> {
-        let namespaces = namespaces_of_servers(fault, target, start)?;
-        let sampler = Arc::new(Sampler { fault: fault.clone(), namespaces, history: Mutex::default() });
+        let others = namespaces_of_servers(fault, target, start)?;
+        let target = target.ns()?.try_clone()?;
+        let sampler = Arc::new(Sampler { fault: fault.clone(), target, others, history: Mutex::default() });
         sampler.sample()?;
 
         let (stop, stopped) = channel();
@@ -61,14 +64,20 @@ impl ServerWatch {
     /// The TCP connections in the namespaces of the servers.
     pub(super) fn connections(&self) -> Result<Vec<Socket>> {
         let mut sockets = Vec::new();
-        for ns in &self.sampler.namespaces {
-            sockets.extend(Snapshot::of(ns).tcp_sockets()?);
+        for ns in self.sampler.namespaces()? {
+            sockets.extend(Snapshot::of(&ns).tcp_sockets()?);
         }
         Ok(sockets)
     }
 }
 
 impl Sampler {
+    fn namespaces(&self) -> Result<Vec<NetNs>> {
+        let mut namespaces = vec![self.target.try_clone()?];
+        namespaces.extend(self.others.iter().filter_map(WeakNetNs::open));
+        Ok(namespaces)
+    }
+
     fn sample(&self) -> Result<()> {
         // The lock keeps the samples in order.
         let mut history = lock(&self.history);
@@ -77,8 +86,8 @@ impl Sampler {
         let has_peers_port = |listener: &Served| peers.iter().any(|peer| peer.includes_port(listener.at.port()));
 
         let mut listeners = Listeners::default();
-        for ns in &self.namespaces {
-            let snapshot = Snapshot::of(ns);
+        for ns in self.namespaces()? {
+            let snapshot = Snapshot::of(&ns);
             let endpoints = snapshot.endpoints(&Protocol::ALL, has_peers_port)?;
             listeners.add(&self.fault, &endpoints, &snapshot.ips()?);
         }
@@ -88,7 +97,7 @@ impl Sampler {
 }
 
 /// The clients' connections identify the namespaces of the peers.
-fn namespaces_of_servers(fault: &Fault, target: &Snapshot, start: &AtStart) -> Result<Vec<NetNs>> {
+fn namespaces_of_servers(fault: &Fault, target: &Snapshot, start: &AtStart) -> Result<Vec<WeakNetNs>> {
     let mut wanted = Vec::new();
     for peer in fault.peers.iter().filter(|peer| peer.is_named() && is_single(&peer.net)) {
         let address = peer.net.addr();
@@ -98,9 +107,5 @@ fn namespaces_of_servers(fault: &Fault, target: &Snapshot, start: &AtStart) -> R
         }
     }
 
-    let mut namespaces = vec![target.ns()?.try_clone()?];
-    for located in target.locate(wanted)? {
-        namespaces.push(located.snapshot.ns()?.try_clone()?);
-    }
-    Ok(namespaces)
+    target.locate(wanted)?.map(|located| WeakNetNs::of(located.snapshot.ns()?)).collect()
 }

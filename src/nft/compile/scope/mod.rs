@@ -142,7 +142,7 @@ impl Compiler<'_> {
     }
 
     fn older_socket_sets(&self) -> Vec<Set> {
-        tags::of_older_sockets([TAGS, UDP_PORTS], &self.facts.program)
+        tags::of_older_sockets(TAGS, UDP_PORTS, &self.facts.program)
     }
 
     /// Adds the sets and the counter that the rules of this module use.

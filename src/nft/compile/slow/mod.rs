@@ -223,11 +223,16 @@ impl Compiler<'_> {
         // Like ARP, neighbour discovery is not delayed. A tagged frame is diverted at the VLAN's own device.
         let is_stopped = Stmt::NotIn(vec![Key::Protocol], RUNNING_SET);
         let spared = [is_stopped, is_neighbour_discovery(), has_vlan_tag()];
+        let mut rules = Vec::from(spared.map(|condition| rule([condition, accept()])));
+
         // A packet loses its tag in the line, and another fault needs these.
-        let tagged = [has_tag(tags::FORGED_TAG), tags::is_opened_by_any()];
-        let spared = spared.into_iter().chain(tagged).map(|condition| rule([condition, accept()]));
-        let diversions = line.diversions(side == Side::Ingress, way == Way::From);
-        chain(divert_chain(side, way), None, spared.chain(diversions.map(forward)).collect())
+        rules.push(rule([has_tag(tags::FORGED_TAG), accept()]));
+        if side == Side::Egress {
+            rules.push(rule([self.oif_is_lo(Order::Eq), tags::is_opened_by_any(), accept()]));
+        }
+
+        rules.extend(line.diversions(side == Side::Ingress, way == Way::From).map(forward));
+        chain(divert_chain(side, way), None, rules)
     }
 
     /// Clears the mark of a packet that has waited in this line, so that later lines can divert it.

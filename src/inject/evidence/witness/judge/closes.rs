@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::flow::Flow;
 use super::process::SocketProcess;
-use super::sockets::Flow;
 use crate::fault::{Fault, HEALTH_CHECK_PORTS, Kind, OpenConnections};
 use crate::id::Inode;
 use crate::linux::net::ended_socket::EndedSocket;

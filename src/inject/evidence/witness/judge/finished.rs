@@ -4,7 +4,8 @@
 //! sockets show that only until the heal, because they disappear once a repeated FIN arrives. The time of the FIN
 //! cannot replace them: a graceful stop closes connections before the listener, and a kill can follow a request at once.
 
-use super::sockets::{Flow, Phase, SocketTable};
+use super::flow::Flow;
+use super::sockets::{Phase, SocketTable};
 use crate::linux::netlink::sockets::{Socket, TcpState};
 
 /// A client that closes this soon after the last data has finished its request. One that closes later has given up.

@@ -1,14 +1,14 @@
 //! What the judge knows about a fault in one namespace.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
 
 use super::finished::BeforeHeal;
+use super::flow::Flow;
 use super::listeners::ListenerHistory;
-use super::nat::NatedFlows;
 use super::process::SocketProcesses;
-use super::sockets::{Flow, SocketTable};
+use super::sockets::SocketTable;
 use crate::id::Inode;
 use crate::linux::netlink::sockets::Socket;
 
@@ -20,14 +20,15 @@ pub(crate) enum Activity {
     Flapping,
 }
 
+/// The listening TCP and UDP sockets, by each of their addresses.
+pub(crate) type Receivers = HashMap<SocketAddr, Inode>;
+
 /// The state right after the commit, by which the judge recognizes leftovers from before the fault.
 #[derive(Debug, Default)]
 pub(crate) struct AtStart {
     pub(crate) activity: Activity,
     /// Whether the rules may see other addresses than the sockets have.
     pub(crate) is_behind_nat: bool,
-    /// The NATed connections that were established at the commit.
-    pub(crate) nated: NatedFlows,
     /// The open sockets that had nothing to repeat before the commit. A fault can reset a busy connection before
     /// [`sockets`](Self::sockets) are listed, and only this tells it from one that was gone before the fault.
     pub(crate) live_senders: HashSet<Flow>,
@@ -42,6 +43,8 @@ pub(crate) struct AtStart {
     pub(crate) linked_addresses: HashSet<IpAddr>,
     /// The sockets of the peers' local processes, unless one of them has started playdead.
     pub(crate) server_sockets: HashSet<Inode>,
+    /// Only for a failed process, and only if hits are required.
+    pub(crate) receivers: Receivers,
     /// The processes of the clients if hits are required, so that they can be named after they have exited.
     pub(crate) processes: SocketProcesses,
 }
@@ -56,6 +59,7 @@ impl AtStart {
 #[derive(Debug, Default)]
 pub(crate) struct Recording {
     pub(crate) new_flows: BTreeMap<Flow, Instant>,
+    pub(crate) outgoing: BTreeSet<Flow>,
     pub(crate) data: BTreeSet<Flow>,
     pub(crate) closes: BTreeMap<Flow, Instant>,
     pub(crate) bare_acks: BTreeSet<Flow>,
@@ -73,7 +77,7 @@ impl Recording {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.flows().next().is_none() && self.neighbour_requests.is_empty()
+        self.flows().next().is_none() && self.outgoing.is_empty() && self.neighbour_requests.is_empty()
     }
 }
 
@@ -85,6 +89,10 @@ pub(crate) struct AtEnd {
     pub(crate) groups: BTreeSet<IpAddr>,
     /// The processes of the [relevant sockets](super::Observations::relevant_inodes).
     pub(crate) processes: SocketProcesses,
+    /// Only if a failed process has begun a flow.
+    pub(crate) receivers: Receivers,
+    /// The clients that were seen half closed at any time during the fault.
+    pub(crate) half_closed: HashSet<Flow>,
     /// The last state of the clients' sockets that no longer exist, by their cookies.
     pub(crate) destroyed: HashMap<u64, Socket>,
 }

@@ -83,17 +83,21 @@ impl ListenerHistory {
             return ServerState::Unseen;
         }
 
-        let before = self.0.iter().rposition(|period| period.first + TICK <= time).unwrap_or(0);
-        let periods = &self.0[before..];
-        let is_running = |period: &&Period| periods[0].listeners.are_kept_in(&period.listeners, &addresses);
-        let running: Vec<_> = periods.iter().take_while(is_running).collect();
-        if running.len() == periods.len() {
-            ServerState::Running
-        } else if running.last().is_some_and(|period| period.last >= time + TICK) {
-            ServerState::StoppedLater
-        } else {
-            ServerState::Stopped
+        let periods = self.periods_from(time);
+        let mut was_running_afterwards = false;
+        for period in periods {
+            if !periods[0].listeners.are_kept_in(&period.listeners, &addresses) {
+                return if was_running_afterwards { ServerState::StoppedLater } else { ServerState::Stopped };
+            }
+            was_running_afterwards = period.last >= time + TICK;
         }
+        ServerState::Running
+    }
+
+    /// The period of the last sample before `time`, and all later ones.
+    fn periods_from(&self, time: Instant) -> &[Period] {
+        let index = self.0.iter().rposition(|period| period.first + TICK <= time).unwrap_or(0);
+        &self.0[index..]
     }
 
     /// The addresses at which the server has ever listened. A related port or an outgoing connection does not identify

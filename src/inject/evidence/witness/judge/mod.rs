@@ -4,6 +4,7 @@
 
 mod closes;
 mod finished;
+mod flow;
 mod input;
 mod listeners;
 mod nat;
@@ -19,14 +20,14 @@ use std::time::Instant;
 pub(super) use self::closes::{EndedClient, has_read_eof};
 use self::closes::{closes_clients, has_noticed_before_close};
 pub(super) use self::finished::BeforeHeal;
+pub(super) use self::flow::Flow;
 pub(in crate::inject) use self::input::{Activity, Recording};
-pub(super) use self::input::{AtEnd, AtStart};
+pub(super) use self::input::{AtEnd, AtStart, Receivers};
 use self::listeners::ServerState;
 pub(super) use self::listeners::{ListenerHistory, Listeners};
-pub(super) use self::nat::NatedFlows;
 pub(super) use self::process::{SocketProcess, SocketProcesses};
 use self::sockets::Phase;
-pub(super) use self::sockets::{Flow, SocketTable};
+pub(super) use self::sockets::SocketTable;
 use super::name::Witness;
 use crate::fault::{Connections, Fault, HitCheck, Kind, Ports};
 use crate::id::Inode;
@@ -58,6 +59,7 @@ impl Observations<'_> {
                 inodes.extend(self.inode(flow.reversed()));
             }
         }
+        inodes.extend(self.recording.outgoing.iter().filter_map(|flow| self.receiver(*flow)));
         inodes
     }
 
@@ -75,6 +77,12 @@ impl Observations<'_> {
         let mut witnesses = BTreeSet::new();
         for flow in self.active_flows().into_iter().filter(|flow| self.can_be_hit(*flow)) {
             witnesses.insert(self.witness(self.towards_peer(flow)));
+        }
+        for flow in &self.recording.outgoing {
+            if let Some(inode) = self.receiver(*flow) {
+                let process = self.end.processes.get(&inode);
+                witnesses.insert(process.map_or_else(|| self.unnamed(flow.destination.ip()), SocketProcess::witness));
+            }
         }
         witnesses.extend(self.first_contacts().into_iter().map(|host| self.unnamed(host)));
 
@@ -132,6 +140,13 @@ impl Observations<'_> {
         self.end.destroyed.get(&at_start.cookie).or(orphan)
     }
 
+    /// The socket of another program that would have received a flow of the failed process. A peer is not its own witness.
+    fn receiver(&self, flow: Flow) -> Option<Inode> {
+        let inode =
+            self.end.receivers.get(&flow.destination).or_else(|| self.start.receivers.get(&flow.destination))?;
+        if self.start.server_sockets.contains(inode) { None } else { Some(*inode) }
+    }
+
     fn can_be_hit(&self, flow: Flow) -> bool {
         !self.was_closed_before(flow) && !self.is_server_to_itself(flow)
     }
@@ -148,17 +163,18 @@ impl Observations<'_> {
         if self.fault.scope.is_some() {
             return false;
         }
-        let Some((one, other)) = self.inode(flow).zip(self.inode(flow.reversed())) else { return false };
-        let server = &self.start.server_sockets;
-        if server.contains(&one) && server.contains(&other) {
+        if self.is_sent_by_server(flow) && self.is_sent_by_server(flow.reversed()) {
             return true;
         }
         self.process(flow).is_some_and(|process| !process.is_caller && self.process(flow.reversed()) == Some(process))
     }
 
+    fn at_sender(&self, flow: Flow) -> Flow {
+        self.start.sockets.nated.at_sender(flow)
+    }
+
     /// The inode of the socket that sends the flow.
     fn inode(&self, flow: Flow) -> Option<Inode> {
-        let flow = self.start.nated.at_sender(flow).unwrap_or(flow);
         let socket = self.start.sockets.in_use(flow).or_else(|| self.end.sockets.in_use(flow))?;
         Some(socket.inode)
     }
@@ -199,15 +215,19 @@ impl Observations<'_> {
 
     /// For the outgoing connections of a process, the traffic of a host's devices, and the backend of a published port.
     fn is_from_peer_at_other_address(&self, flow: Flow) -> bool {
-        let is_servers = |end: Flow| self.inode(end).is_some_and(|inode| self.start.server_sockets.contains(&inode));
-        if is_servers(flow) || is_servers(flow.reversed()) {
-            return is_servers(flow);
+        if self.is_sent_by_server(flow) || self.is_sent_by_server(flow.reversed()) {
+            return self.is_sent_by_server(flow);
         }
-        let [from_client, to_client] = [flow.source, flow.destination].map(|end| Ports::EPHEMERAL.contains(end.port()));
-        if self.start.is_behind_nat && from_client != to_client {
-            return to_client;
+        let is_from_client = Ports::EPHEMERAL.contains(flow.source.port());
+        let is_to_client = Ports::EPHEMERAL.contains(flow.destination.port());
+        if self.start.is_behind_nat && is_from_client != is_to_client {
+            return is_to_client;
         }
         self.fault.peers.iter().any(|peer| peer.net.contains(&flow.source.ip()))
+    }
+
+    fn is_sent_by_server(&self, flow: Flow) -> bool {
+        self.inode(flow).is_some_and(|inode| self.start.server_sockets.contains(&inode))
     }
 
     /// Under `hush`, the new flows are refusals and resets. They count unless the server is known to have been running.
@@ -235,11 +255,20 @@ impl Observations<'_> {
     }
 
     fn is_new_data(&self, flow: Flow) -> bool {
-        let was_reset_at_once = self.start.live_senders.contains(&flow) && self.start.sockets.get(flow).is_none();
+        let was_reset_at_once =
+            self.start.live_senders.contains(&self.at_sender(flow)) && self.start.sockets.get(flow).is_none();
         if was_reset_at_once {
             return true;
         }
-        !self.had_no_socket(flow) && (!self.may_repeat_old_data(flow) || self.has_written(flow))
+        if self.had_no_socket(flow) {
+            return false;
+        }
+        if self.has_written(flow) {
+            return true;
+        }
+        // With data both ways, a request or its reply was lost, even if the other one is a repetition.
+        let is_exchange = self.recording.data.contains(&flow.reversed()) && !self.was_stuck(flow.reversed());
+        !self.was_stuck(flow) && (is_exchange || !self.may_have_lost_ack(flow))
     }
 
     /// Either end may close an idle connection, with or without the fault. That matters only if the client has shut down its
@@ -249,7 +278,10 @@ impl Observations<'_> {
             return self.is_from_stopped_server(flow, time);
         }
         let is_repeated = self.start.sockets.phase(flow) == Some(Phase::SentFin);
-        !is_repeated && self.end.sockets.phase(self.towards_peer(flow)) == Some(Phase::SentFin)
+        let client = self.towards_peer(flow);
+        !is_repeated
+            && (self.end.half_closed.contains(&self.at_sender(client))
+                || self.end.sockets.phase(client) == Some(Phase::SentFin))
     }
 
     /// A live server also closes connections, and `hush` is not about those.
@@ -266,12 +298,12 @@ impl Observations<'_> {
 
     /// Whether an end that playdead could see was gone before the fault. The other end may not have learned of that.
     fn had_no_socket(&self, flow: Flow) -> bool {
-        if !self.records_connects() || self.start.nated.at_sender(flow).is_some() {
+        if !self.records_connects() {
             return false;
         }
         let is_visible = |host: IpAddr| self.start.is_local(host) || self.start.linked_addresses.contains(&host);
         let is_missing = |end: Flow| is_visible(end.source.ip()) && self.start.sockets.get(end).is_none();
-        is_missing(flow) || is_missing(flow.reversed())
+        is_missing(self.at_sender(flow)) || is_missing(self.at_sender(flow.reversed()))
     }
 
     /// Whether every new connection leaves a trace of its SYN or SYN-ACK.
@@ -280,18 +312,22 @@ impl Observations<'_> {
         is_blocking && self.fault.connections != Connections::Open && self.start.activity == Activity::Steady
     }
 
-    /// A sender repeats data until it receives the ACK, which the fault may have dropped.
-    fn may_repeat_old_data(&self, flow: Flow) -> bool {
-        let sender = self.start.sockets.get(flow);
-        let written_before = self.start.written_before_wait.get(&flow).copied().unwrap_or(0);
-        if sender.is_some_and(|sender| sender.is_retransmitting || sender.acknowledged < written_before) {
-            return true;
-        }
+    /// Whether an ACK for the flow was already overdue at the commit.
+    fn was_stuck(&self, flow: Flow) -> bool {
+        let written_before = self.start.written_before_wait.get(&self.at_sender(flow)).copied().unwrap_or(0);
+        self.start
+            .sockets
+            .get(flow)
+            .is_some_and(|sender| sender.is_retransmitting || sender.acknowledged < written_before)
+    }
+
+    /// A sender repeats old data until it receives the ACK, which the fault may have dropped.
+    fn may_have_lost_ack(&self, flow: Flow) -> bool {
         let passes_acks = matches!(self.fault.kind, Kind::HungProcess(_));
         if self.fault.hit_check != HitCheck::Reported || passes_acks {
             return false;
         }
-        match sender {
+        match self.start.sockets.get(flow) {
             Some(sender) => sender.unsent > 0,
             None => !self.start.sockets.time_until_ack_from(flow.reversed()).is_zero(),
         }

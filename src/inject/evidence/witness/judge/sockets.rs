@@ -1,34 +1,17 @@
 //! The TCP sockets that can be seen around a fault at one time. An end on another machine has none.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Duration;
 
+use super::flow::Flow;
+use super::nat::NatedFlows;
 use crate::fault::{Connections, Fault, Proto};
 use crate::id::Inode;
 use crate::linux::netlink::sockets::{Ends, Socket, TcpState};
 
 /// Linux delays an ACK by 40 ms on a fast link, plus a tick of its clock.
-pub(super) const ACK_DELAY: Duration = Duration::from_millis(50);
-
-/// One direction of a connection. For a protocol without ports, the ports are meaningless.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Flow {
-    pub(crate) source: SocketAddr,
-    pub(crate) destination: SocketAddr,
-}
-
-impl Flow {
-    /// A packet does not have the zone of a link-local address.
-    pub(super) fn sent_by(socket: &Socket) -> Self {
-        let without_zone = |end: SocketAddr| SocketAddr::new(end.ip(), end.port());
-        Self { source: without_zone(socket.local), destination: without_zone(socket.remote) }
-    }
-
-    pub(super) fn reversed(self) -> Self {
-        Self { source: self.destination, destination: self.source }
-    }
-}
+const ACK_DELAY: Duration = Duration::from_millis(50);
 
 /// How far one end of a connection has closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,35 +37,40 @@ impl Phase {
     }
 }
 
-/// By the flow that each socket sends.
 #[derive(Debug, Default)]
-pub(crate) struct SocketTable(HashMap<Flow, Socket>);
+pub(crate) struct SocketTable {
+    /// By the flow that each socket sends.
+    by_flow: HashMap<Flow, Socket>,
+    /// Lets any form of a NATed flow find its socket.
+    pub(crate) nated: NatedFlows,
+}
 
 impl SocketTable {
     /// The sockets of the target.
     pub(crate) fn of(sockets: &[Socket]) -> Self {
-        Self(sockets.iter().map(|socket| (Flow::sent_by(socket), *socket)).collect())
+        let by_flow = sockets.iter().map(|socket| (Flow::sent_by(socket), *socket)).collect();
+        Self { by_flow, nated: NatedFlows::default() }
     }
 
     /// Adds the sockets of another namespace, which has its own loopback addresses.
     pub(crate) fn add_linked<'a>(&mut self, sockets: impl IntoIterator<Item = &'a Socket>) {
         for socket in sockets {
             if !socket.local.ip().is_loopback() {
-                self.0.entry(Flow::sent_by(socket)).or_insert(*socket);
+                self.by_flow.entry(Flow::sent_by(socket)).or_insert(*socket);
             }
         }
     }
 
     /// Like [`add_linked`](Self::add_linked), but only for the connections that the table already has.
     pub(crate) fn add_other_ends(&mut self, sockets: &[Socket]) {
-        let is_other_end = |socket: &&Socket| self.0.contains_key(&Flow::sent_by(socket).reversed());
+        let is_other_end = |socket: &&Socket| self.get(Flow::sent_by(socket).reversed()).is_some();
         let other_ends: Vec<_> = sockets.iter().filter(is_other_end).collect();
         self.add_linked(other_ends);
     }
 
     /// The socket that sends the flow.
     pub(super) fn get(&self, flow: Flow) -> Option<&Socket> {
-        self.0.get(&flow)
+        self.by_flow.get(&flow).or_else(|| self.by_flow.get(&self.nated.at_sender(flow)))
     }
 
     pub(super) fn phase(&self, flow: Flow) -> Option<Phase> {
@@ -99,13 +87,15 @@ impl SocketTable {
         self.get(flow).filter(|socket| socket.is_writable())
     }
 
-    /// The unseen ends of the connections that the peers' sockets have, by their hosts.
+    /// The unseen ends of the connections that the peers' sockets have, by their hosts. In a partition, either end may be
+    /// the client.
     pub(crate) fn missing_clients(&self, fault: &Fault) -> BTreeMap<IpAddr, Vec<Ends>> {
         let mut missing = BTreeMap::<_, Vec<_>>::new();
-        for (flow, socket) in &self.0 {
+        for (flow, socket) in &self.by_flow {
             let Flow { source: peer, destination: client } = *flow;
             let is_in_use = Phase::of(socket) != Phase::Closed && !fault.is_health_check(client);
-            if is_in_use && fault.is_between(peer, client) && self.get(flow.reversed()).is_none() {
+            let is_affected = fault.is_between(peer, client) || (fault.is_share() && fault.is_between(client, peer));
+            if is_in_use && is_affected && self.get(flow.reversed()).is_none() {
                 missing.entry(client.ip()).or_default().push((client, peer));
             }
         }
@@ -119,7 +109,9 @@ impl SocketTable {
         }
         let mut clients = BTreeMap::new();
         for (flow, socket) in self.open_and_held() {
-            if fault.is_between(flow.destination, flow.source) && !fault.is_health_check(flow.source) {
+            let backend = self.nated.at_receiver(*flow).destination;
+            let is_to_peer = fault.is_between(flow.destination, flow.source) || fault.is_between(backend, flow.source);
+            if is_to_peer && !fault.is_health_check(flow.source) {
                 clients.insert(*flow, socket.inode);
             }
         }
@@ -133,17 +125,26 @@ impl SocketTable {
 
     /// The number of written bytes of each socket that waits for an ACK.
     pub(crate) fn unacknowledged(&self) -> HashMap<Flow, u64> {
-        self.0.iter().filter(|(_, socket)| socket.unsent > 0).map(|(flow, socket)| (*flow, socket.written)).collect()
+        self.by_flow
+            .iter()
+            .filter(|(_, socket)| socket.unsent > 0)
+            .map(|(flow, socket)| (*flow, socket.written))
+            .collect()
+    }
+
+    /// The flows of the sockets whose programs have shut down their sending side, and can still read.
+    pub(crate) fn half_closed(&self) -> impl Iterator<Item = Flow> {
+        self.by_flow.iter().filter(|(_, socket)| Phase::of(socket) == Phase::SentFin).map(|(flow, _)| *flow)
     }
 
     fn open_and_held(&self) -> impl Iterator<Item = (&Flow, &Socket)> {
-        self.0.iter().filter(|(_, socket)| Phase::of(socket) == Phase::Open && socket.is_held())
+        self.by_flow.iter().filter(|(_, socket)| Phase::of(socket) == Phase::Open && socket.is_held())
     }
 
     /// The hosts whose kernels may send on an old connection by themselves, for all that is known.
     pub(super) fn restless_hosts(&self) -> HashSet<IpAddr> {
         let mut hosts = HashSet::new();
-        for (flow, socket) in &self.0 {
+        for (flow, socket) in &self.by_flow {
             // A program waits for the reply to a SYN.
             let has_own_timer = socket.timer.is_some() && socket.state != TcpState::SynSent;
             if has_own_timer || Phase::of(socket) == Phase::Closed {
@@ -159,8 +160,12 @@ impl SocketTable {
     /// How long it may take until the data on the fault's connections is acknowledged. If the fault dropped a delayed
     /// ACK, the sender would repeat its old data, which looks like new data.
     pub(crate) fn time_until_acknowledged(&self, fault: &Fault) -> Duration {
+        // The sockets of a NATed connection may not be visible.
+        if self.nated.flows().any(|flow| fault.is_about(flow.source, flow.destination)) {
+            return ACK_DELAY;
+        }
         let mut longest = Duration::ZERO;
-        for &flow in self.0.keys() {
+        for &flow in self.by_flow.keys() {
             let is_own = fault.is_health_check(flow.source) || fault.is_health_check(flow.destination);
             if is_own || !fault.is_about(flow.source, flow.destination) {
                 continue;

@@ -9,8 +9,7 @@ use crate::fault::{Direction, Fault, HitCheck, Kind, Lifetime, ResolvedPeer, par
 use crate::id::{Inode, ProcessId};
 use crate::inject::block_inbound;
 use crate::inject::evidence::witness::judge::{
-    AtEnd, AtStart, BeforeHeal, Flow, Listeners, NatedFlows, Observations, Recording, SocketProcess, SocketProcesses,
-    SocketTable,
+    AtEnd, AtStart, BeforeHeal, Flow, Listeners, Observations, Recording, SocketProcess, SocketProcesses, SocketTable,
 };
 use crate::linux::netlink::conntrack::TrackedConnection;
 use crate::linux::netlink::sockets::{Protocol, Served, Socket, TcpState};
@@ -88,7 +87,9 @@ pub(super) struct Case {
     after: Vec<Socket>,
     /// The sockets that their processes still have at the end, although the kernel does not list them as connections.
     still_held: HashSet<Inode>,
+    tracked: Vec<TrackedConnection>,
     destroyed: Vec<Socket>,
+    half_closed: HashSet<Flow>,
     /// Each with the seconds of the fault in which it exists.
     listeners: Vec<(Served, Range<u64>)>,
     began: Instant,
@@ -107,7 +108,9 @@ impl Case {
             before: Vec::new(),
             after: Vec::new(),
             still_held: HashSet::new(),
+            tracked: Vec::new(),
             destroyed: Vec::new(),
+            half_closed: HashSet::new(),
             listeners: Vec::new(),
             began: Instant::now(),
             second: LAST_SECOND - 1,
@@ -157,12 +160,16 @@ impl Case {
         self.with(|case| case.destroyed.push(orphan(TcpState::Closed, socket)))
     }
 
+    pub(super) fn seen_half_closed(self, text: &str) -> Self {
+        self.with(|case| case.half_closed.extend([flow(text)]))
+    }
+
     /// The target has DNAT from `published` to the server, which the client has connected to.
     pub(super) fn through_dnat(mut self, published: &str) -> Self {
         let (from, server) = ends(TO_SERVER);
         let to = published.parse().unwrap();
         self.start.is_behind_nat = true;
-        self.start.nated = NatedFlows::of(&[TrackedConnection { from, to, server, client: from }]);
+        self.tracked.push(TrackedConnection { from, to, server, client: from });
         self
     }
 
@@ -196,6 +203,11 @@ impl Case {
         self.with(|case| case.recording.new_flows.extend([(flow(text), case.time_at(case.second))]))
     }
 
+    /// The failed process begins the flow.
+    pub(super) fn outgoing(self, text: &str) -> Self {
+        self.with(|case| case.recording.outgoing.extend([flow(text)]))
+    }
+
     pub(super) fn data(self, text: &str) -> Self {
         self.with(|case| case.recording.data.extend([flow(text)]))
     }
@@ -215,14 +227,22 @@ impl Case {
     /// Completes the start as the search for witnesses does, and returns the end without its processes.
     fn read(&mut self) -> AtEnd {
         self.sample_listeners();
-        let Self { fault, start, before, .. } = self;
+        let Self { fault, start, before, tracked, listeners, .. } = self;
         start.sockets = SocketTable::of(before);
+        start.sockets.nated.add(tracked);
+        start.receivers = listeners.iter().map(|(listener, _)| (listener.at, listener.inode)).collect();
         start.clients = start.sockets.clients(fault);
         if fault.hit_check == HitCheck::Required {
             start.processes.extend(find_processes(start.clients.values().copied()));
         }
         let destroyed = self.destroyed.iter().map(|socket| (socket.cookie, *socket)).collect();
-        AtEnd { sockets: SocketTable::of(&self.after), groups: self.groups.clone(), destroyed, ..AtEnd::default() }
+        AtEnd {
+            sockets: SocketTable::of(&self.after),
+            groups: self.groups.clone(),
+            destroyed,
+            half_closed: self.half_closed.clone(),
+            ..AtEnd::default()
+        }
     }
 
     fn sample_listeners(&mut self) {
@@ -252,6 +272,7 @@ impl Case {
     /// only once it notices a close has a question mark, and `(close)` is for a suppressed close as the only evidence.
     pub(super) fn judge(mut self) -> String {
         let mut end = self.read();
+        self.still_held.extend(self.start.receivers.values());
         self.still_held.extend(self.after.iter().map(|socket| socket.inode));
         end.processes = find_processes(&self.observations(&end).relevant_inodes() & &self.still_held);
         let judgement = self.observations(&end).judge();

@@ -145,6 +145,15 @@ fn data_is_a_hit_unless_it_may_be_older_than_the_fault() {
         ("an event from the server", dead_host().throughout(client()).data(FROM_SERVER), "client"),
         ("a client that has exited", dead_host().before(client()).hits_are_optional().data(TO_SERVER), "local"),
         ("a connection that was already stuck", dead_host().throughout(stuck).data(TO_SERVER), NONE),
+        (
+            "a busy client whose request or reply is lost",
+            dead_host()
+                .hits_are_optional()
+                .throughout(Socket { unsent: 5, ..owes_ack })
+                .data(TO_SERVER)
+                .data(FROM_SERVER),
+            "client",
+        ),
         ("data that the wait has brought no ACK for", waited(unacknowledged), NONE),
         (
             "data that was written after that ACK",
@@ -211,7 +220,7 @@ fn a_connection_that_was_closed_before_the_fault_is_no_hit() {
         ("the same, in a linked namespace", linked().throughout(server()).data(FROM_SERVER), NONE),
         ("the same, in a partition", changed(|case| case.fault.direction = Direction::From), NONE),
         ("the same, on a host with NAT", changed(|case| case.start.is_behind_nat = true), NONE),
-        ("a NATed connection", without_socket(Kind::DeadHost).through_dnat("10.0.0.1:8080"), "local"),
+        ("the same, behind DNAT", without_socket(Kind::DeadHost).through_dnat("10.0.0.9:8080"), NONE),
         ("the sender's socket was gone", dead_host().data(TO_SERVER), NONE),
         ("the reset from a missing socket", dead_host().close(TO_SERVER), NONE),
         (
@@ -313,7 +322,12 @@ fn a_clients_own_close_is_a_hit_only_if_it_awaits_the_answer_or_has_noticed_the_
         ("the same, on another machine", on_server(Kind::DeadHost).throughout(server()).close(TO_SERVER), NONE),
         ("it aborts the connection", closes(Kind::DeadHost).destroyed(client()), NONE),
         ("it shuts down its sending side and waits", closes(Kind::DeadHost).after(half_closed), "client"),
-        ("it had done that before the fault", dead_host().throughout(half_closed).close(TO_SERVER), NONE),
+        (
+            "it gives up waiting",
+            closes(Kind::DeadHost).seen_half_closed(TO_SERVER).after(orphan(FinWait1, client())),
+            "client",
+        ),
+        ("it had shut down before the fault", dead_host().throughout(half_closed).close(TO_SERVER), NONE),
         ("it then misses the server's close", dead_host().throughout(half_closed).close(FROM_SERVER), "client"),
         ("the kernel has given up on keepalives", closes(Kind::DeadHost).destroyed(with_probes), "client"),
         ("it exits before that", closes(Kind::DeadHost).after(orphan(FinWait1, with_probes)), NONE),
@@ -332,13 +346,19 @@ fn a_clients_own_close_is_a_hit_only_if_it_awaits_the_answer_or_has_noticed_the_
 }
 
 #[test]
-fn the_backend_of_a_published_port_is_no_witness() {
+fn a_nated_flow_belongs_to_the_sockets_at_its_ends() {
     let published = || Case::new("10.0.0.9", Kind::DeadHost, "10.0.0.9:8080").through_dnat("10.0.0.9:8080");
     let dialled = socket(Holder::Client, "10.0.0.1:40000>10.0.0.9:8080");
     check(vec![
         ("data from the backend", published().data(FROM_SERVER), "10.0.0.1"),
         ("data to the backend", published().data(TO_SERVER), "10.0.0.1"),
         ("a client whose socket is visible", published().throughout(dialled).data(FROM_SERVER), "client"),
+        ("a client that had closed", published().throughout(orphan(FinWait1, dialled)).data(TO_SERVER), NONE),
+        (
+            "a client of the published port reads the backend's FIN",
+            on_client(DEAD_PROCESS).through_dnat("10.0.0.9:8080").before(dialled).destroyed(received(1, dialled)),
+            "client",
+        ),
     ]);
 }
 
@@ -367,6 +387,19 @@ fn a_server_that_connects_to_itself_is_no_witness() {
             between(Holder::Server, Holder::Server).with(|case| case.fault.scope = Some(scope)),
             "server",
         ),
+    ]);
+}
+
+#[test]
+fn the_connect_of_a_failed_process_is_a_hit_only_if_another_program_listens_for_it() {
+    let dials = || on_both(DEAD_PROCESS).outgoing("10.0.0.2:40000>10.0.0.1:81");
+    let own_listener = dials().running(Holder::Server, "10.0.0.1:81");
+    let inode = socket(Holder::Server, "10.0.0.1:81>10.0.0.2:40000").inode;
+    check(vec![
+        ("another program", dials().running(Holder::Client, "10.0.0.1:81"), "client"),
+        ("no listener, or one on another machine", dials(), NONE),
+        ("a listener at another address", dials().running(Holder::Client, "10.0.0.2:81"), NONE),
+        ("the process itself", own_listener.with(|case| case.start.server_sockets.extend([inode])), NONE),
     ]);
 }
 

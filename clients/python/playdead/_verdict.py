@@ -5,8 +5,8 @@ Two verdicts are deferred until the test function returns or the session closes:
 - A pending one. The fault has closed a connection, and counts as tested only if the program reads the close.
 - An untested one whose block has raised. The block's exception must propagate, but the caller may catch it.
 
-A close during the fault is a hit, even one by the garbage collector, and a later close hides that the program has read
-the connection. A verdict therefore keeps the calling frames, and so their local variables, alive until it is given.
+A close after the heal, even one by the garbage collector, hides that the program has read the connection. A verdict
+therefore keeps the calling frames, and so their local variables, alive until it is given.
 """
 
 from __future__ import annotations

@@ -75,7 +75,7 @@ def pytest_runtest_teardown() -> Generator[None, Any, None]:
 
 
 def _finish_test(error: BaseException | None) -> None:
-    """Gives the verdicts before any fixture is torn down, because closing a connection counts as a hit."""
+    """Gives the verdicts before any fixture is torn down, because a teardown may use or close a connection."""
     run = runs[-1]
     steps: list[Step] = [partial(give_all, due_after_test.setdefault(run, []))]
     if run.session is not None:

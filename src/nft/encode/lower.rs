@@ -54,6 +54,11 @@ struct Lowering {
 }
 
 impl Lowering {
+    fn change_set(&mut self, keys: &[Key], set: &str, operation: c_int) {
+        self.load_all(keys, REG);
+        dynset(set, operation, None).add_to(&mut self.rule);
+    }
+
     fn stmt(&mut self, stmt: &Stmt) {
         match stmt {
             Stmt::Is(key, order, value) => self.is(key, *order, value),
@@ -112,14 +117,8 @@ impl Lowering {
                 let update = dynset(set, libc::NFT_DYNSET_OP_UPDATE, None);
                 update.nested(sys::NFTNL_EXPR_DYNSET_EXPR, Expr::new(c"counter")).add_to(&mut self.rule);
             }
-            Stmt::Add(keys, set) => {
-                self.load_all(keys, REG);
-                dynset(set, libc::NFT_DYNSET_OP_ADD, None).add_to(&mut self.rule);
-            }
-            Stmt::Delete(keys, set) => {
-                self.load_all(keys, REG);
-                dynset(set, DYNSET_DELETE, None).add_to(&mut self.rule);
-            }
+            Stmt::Add(keys, set) => self.change_set(keys, set, libc::NFT_DYNSET_OP_ADD),
+            Stmt::Delete(keys, set) => self.change_set(keys, set, DYNSET_DELETE),
             Stmt::Learn(entry, life) => self.entry(entry, libc::NFT_DYNSET_OP_UPDATE, Some(*life)),
             Stmt::Forget(entry) => self.entry(entry, DYNSET_DELETE, None),
             Stmt::Recall(Entry { map, key, data }) => {

@@ -192,12 +192,12 @@ impl Backend for RemoteFault {
 }
 
 /// A gap keeps its text, because the host's evidence repeats it.
-fn add_notes(notes: &mut Vec<Note>, node: &str, reply: &Committed) {
+fn add_notes(notes: &mut Vec<Note>, host: &str, reply: &Committed) {
     for (index, text) in reply.notes.iter().enumerate() {
         let kind = reply.note_kinds.get(index).copied().unwrap_or(NoteKind::Unknown);
         let mut note = Note { kind, text: text.clone() };
         if !note.is_gap() {
-            note.text = format!("{node}: {text}");
+            note.text = format!("{host}: {text}");
         }
         if !notes.contains(&note) {
             notes.push(note);

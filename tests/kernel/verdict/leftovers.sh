@@ -227,6 +227,11 @@ test_a_dead_servers_own_connects_and_datagrams_count_only_for_a_program_that_lis
   done
 }
 
+# has_recorded_data NAMESPACE: the counters of a partition also include neighbour discovery.
+has_recorded_data() {
+  ip netns exec "$1" nft -j list sets | jq -e '[.nftables[].set | select(.name == "hit_data4").elem[]?] | length > 0'
+}
+
 # leave_server_retransmitting ADDRESS: the client is gone, and the server has not learned of that.
 leave_server_retransmitting() {
   tell client "c = connect('$1'); wait(0.1)"
@@ -244,7 +249,7 @@ test_data_for_an_earlier_client_is_no_hit_of_a_partition_through_a_router() {
   leave_server_retransmitting 10.0.0.2
   hold partition n1 n2 --nodes nodes.toml
   playdead heal earlier --netns n2
-  eventually has_raw_counts --netns n1
+  eventually has_recorded_data n1
   is_untested
 
   hold partition n1 n2 --nodes nodes.toml
@@ -285,6 +290,6 @@ test_an_earlier_clients_request_is_no_hit_of_a_partition() {
 
   hold partition n1 n2 --nodes nodes.toml
   playdead heal earlier --netns n2
-  eventually has_raw_counts --netns n2
+  eventually has_recorded_data n2
   is_untested
 }

@@ -249,8 +249,9 @@ impl Case {
         let addresses = Vec::from_iter(self.start.addresses.clone());
         for second in 0..=LAST_SECOND {
             let open = self.listeners.iter().filter(|(_, seconds)| seconds.contains(&second));
+            let open: Vec<_> = open.map(|(listener, _)| *listener).collect();
             let mut listeners = Listeners::default();
-            listeners.add(&self.fault, &Vec::from_iter(open.map(|(listener, _)| *listener)), &addresses);
+            listeners.add(&self.fault, &open, &addresses);
             self.recording.listeners.push(self.time_at(second), listeners);
         }
     }

@@ -71,3 +71,12 @@ pub struct NetnsId {
     /// The inode of that file.
     pub inode: u64,
 }
+
+/// Identifies a UDP socket. The mark distinguishes the socket from a later socket that reuses the port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MarkedPort {
+    /// Its local port.
+    pub port: u16,
+    /// Its `SO_MARK`.
+    pub mark: u32,
+}

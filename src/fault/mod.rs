@@ -31,7 +31,7 @@ pub use netns::delay_line::{DelayLine, Diversion, Link, LinkKind};
 pub use netns::device::Device;
 pub use netns::facts::{BridgeReject, Gateway, NetnsFacts, Routing};
 pub use netns::other_targets::LeftToOtherTargets;
-pub use netns::socket_owner::{ControlGroup, MarkedPort, MatchedCgroups, MovedCgroups, ProgramSockets, SocketOwner};
+pub use netns::socket_owner::{ControlGroup, MatchedCgroups, MovedCgroups, ProgramSockets, SocketOwner};
 pub use netns::support::{Feature, Holder, KernelSupport};
 pub(crate) use note::{Note, NoteKind};
 pub use partition::{Partition, Split};

@@ -13,7 +13,7 @@ pub(crate) fn counts(evidence: &FaultEvidence) -> String {
 /// The verdict of a tested fault, with its evidence.
 pub(crate) fn tested(healed: &HealedFault, scope: Option<&ProgramScope>) -> String {
     let mut parts = vec![healed.evidence.describe_hits(scope)];
-    parts.extend(healed.flap.as_ref().map(flap::activity));
+    parts.extend(healed.flap.as_ref().map(|report| format!("the fault was {}", flap::activity(report))));
     parts.push(counts(&healed.evidence));
     format!("tested: {}", parts.join("; "))
 }

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use crate::fault::text::list::joined;
 use crate::fault::{Fault, NetnsFacts};
+use crate::id::MarkedPort;
 
 /// Identifies the sockets that a process opens.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -144,13 +145,4 @@ pub struct ProgramSockets {
     pub tags: Vec<u32>,
     /// The older UDP sockets, whose priority an `IP_TOS` message can replace.
     pub udp_ports: Vec<MarkedPort>,
-}
-
-/// Identifies a UDP socket. The mark distinguishes the socket from a later socket that reuses the port.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct MarkedPort {
-    /// Its local port.
-    pub port: u16,
-    /// Its `SO_MARK`.
-    pub mark: u32,
 }

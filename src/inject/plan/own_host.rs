@@ -11,6 +11,9 @@ use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::snapshot::Snapshot;
 use crate::shell;
 
+/// A fault on DNS must include the local stub resolver, or it would miss most queries.
+const DNS_PORT: u16 = 53;
+
 /// An `etcd://` peer stands for the members' whole hosts, and the target may be one of them.
 pub(super) fn etcd_member_note(request: &FaultRequest, fault: &Fault, facts: &NetnsFacts) -> Option<Note> {
     let [peer] = &request.peers[..] else { return None };
@@ -43,7 +46,7 @@ pub(super) fn listener_note(snapshot: &Snapshot, fault: &Fault) -> Result<Option
     let mut affected = BTreeSet::<SocketAddr>::new();
     for Served { at, .. } in snapshot.endpoints(protocols, has_peers_port)? {
         let is_peer = peers.iter().any(|peer| peer.names(at.ip(), at.port()));
-        if is_peer && !fault.excepts(at) && !is_link_local(&at.ip()) {
+        if is_peer && at.port() != DNS_PORT && !fault.excepts(at) && !is_link_local(&at.ip()) {
             affected.insert(at);
         }
     }

@@ -17,8 +17,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::caller::may_act_for;
 use super::{copy, descriptors};
-use crate::fault::MarkedPort;
-use crate::id::{Inode, ProcessId};
+use crate::id::{Inode, MarkedPort, ProcessId};
 use crate::nft::OLDER_UDP_MARK;
 
 const TAG_MASK: u32 = 0xf000_0000;

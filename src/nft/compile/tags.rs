@@ -14,7 +14,8 @@
 
 use super::super::element::Element;
 use super::{Key, Order, Set, Stmt};
-use crate::fault::{MarkedPort, ProgramSockets, Proto, ResolvedScope};
+use crate::fault::{ProgramSockets, Proto, ResolvedScope};
+use crate::id::MarkedPort;
 
 const MEANING_BITS: u32 = 0xf000_0000;
 const OPENED: u32 = 0x2000_0000;

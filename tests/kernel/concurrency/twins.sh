@@ -172,6 +172,11 @@ each_twin_counts_what_a_local_process_sends() {
                   socket.socket(type=socket.SOCK_DGRAM).sendto(b"?", (host, 9))
               open("hosts", "w").close()'
   eventually ip netns exec n1 grep -qi ':1b58 ' /proc/net/tcp
+  spawn 1 receiver python3 -Ic 'if True:
+          import socket, time
+          (receiver := socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", 9))
+          time.sleep(600)'
+  eventually ip netns exec n1 grep -qi ':0009 ' /proc/net/udp
   for id in a b c; do hold $id dead-process 127.0.0.1:7000 --netns n1; done
   sent=0
   for id in a c b; do

@@ -14,7 +14,7 @@ test_an_idle_client_that_exits_is_no_hit_of_any_kind() {
     'lossy --percent 100' 'slow --delay 1ms' 'dead-host --scope command' 'dead-process --scope command' \
     'flap dead-host --down 1m --up 1m'; do
     # shellcheck disable=SC2086 # A kind and flags.
-    playdead $fault 127.0.0.1:6379 --after 300ms --require-hits -- bash -c "$idle" 2>log && fail "$(cat log)"
+    playdead $fault 127.0.0.1:6379 --after 500ms --require-hits -- bash -c "$idle" 2>log && fail "$(cat log)"
     grep -q 'nothing was tested' log || fail "$(cat log)"
   done
 }

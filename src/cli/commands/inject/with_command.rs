@@ -80,19 +80,24 @@ impl Invocation<'_> {
         };
 
         let healed = fault.handle.heal();
-        let is_watched = io::stderr().is_terminal() || logging::is_verbose();
-        if healed.errors.is_empty() && exit.is_none() && !is_reported && is_watched {
-            out::note(&format!("healed {}; waiting for the command to exit", fault.name));
+        let mut early_heal = None;
+        if healed.errors.is_empty() && exit.is_none() && !is_reported {
+            // In a log, it is a part of the verdict.
+            if io::stderr().is_terminal() || logging::is_verbose() {
+                out::note(&format!("healed {}; waiting for the command to exit", fault.name));
+            } else {
+                early_heal = Some(format!("healed {} before the command exited", fault.name));
+            }
         }
         let code = running.wait(&mut signals, |_| {})?;
 
         let healed = self.report_end(&mut fault)?;
-        self.report_verdict(&fault.name, &healed, code);
+        self.report_verdict(&fault.name, &healed, code, early_heal);
         Ok(self.exit_code(code, &healed.evidence))
     }
 
     /// `code` is the command's exit code.
-    fn report_verdict(&self, name: &str, healed: &HealedFault, code: u8) {
+    fn report_verdict(&self, name: &str, healed: &HealedFault, code: u8, early_heal: Option<String>) {
         let evidence = &healed.evidence;
         let has_failed = !matches!(code, 0 | CTRL_C_CODE);
         if has_failed || evidence.verdict() != Verdict::Tested {
@@ -100,7 +105,10 @@ impl Invocation<'_> {
         }
 
         match evidence.verdict() {
-            Verdict::Tested => out::error(&tested(healed, self.injection.scope())),
+            Verdict::Tested => {
+                let suffix = early_heal.map(|text| format!("; {text}")).unwrap_or_default();
+                out::error(&(tested(healed, self.injection.scope()) + &suffix));
+            }
             // A command that could not be started explains the missing hits.
             Verdict::Untested if matches!(code, NOT_EXECUTABLE | NOT_FOUND) => {}
             Verdict::Untested => {

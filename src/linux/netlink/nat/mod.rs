@@ -11,7 +11,6 @@ use anyhow::{Context, Result};
 use socket2::{Domain, Socket, Type};
 
 use super::nft::Nft;
-use crate::fault::Name;
 use crate::linux::netns::NetNs;
 use crate::linux::process::rights::legacy_tables;
 use crate::nft::Family;
@@ -27,6 +26,7 @@ const ENTRIES_HEADER: usize = 40;
 const NAME_SIZE: usize = 32;
 /// `NF_INET_PRE_ROUTING`.
 const PREROUTING_HOOK: u32 = 0;
+const OWN_TABLE_PREFIX: &str = "playdead-";
 
 /// The rules of every table that has a NAT chain, in the kernel's binary formats.
 #[derive(Default)]
@@ -90,7 +90,7 @@ impl NatRules {
 fn is_foreign_prerouting_filter(family: Family, chain: &ChainInfo) -> bool {
     let is_ip = matches!(family, Family::Ip | Family::Ip6 | Family::Inet);
     let is_prerouting = chain.hook.as_ref().is_some_and(|hook| hook.number == PREROUTING_HOOK);
-    is_ip && is_prerouting && Name::of_table(&chain.table).is_none()
+    is_ip && is_prerouting && !chain.table.starts_with(OWN_TABLE_PREFIX)
 }
 
 /// Reads the `nat` table of the current namespace.

@@ -14,7 +14,7 @@ use crate::inject::fault_plan::{FaultPlan, FaultPlans};
 /// The sockets of one namespace before its rules are committed. See [`AtStart`](super::judge::AtStart) for the fields.
 #[derive(Default)]
 pub(in crate::inject) struct BeforeCommit {
-    pub(super) live_senders: HashSet<Flow>,
+    pub(super) stale_senders: Option<HashSet<Flow>>,
     pub(super) written_before_wait: HashMap<Flow, u64>,
 }
 
@@ -54,12 +54,12 @@ impl BeforeCommit {
             return SocketTable::default();
         }
         let surroundings = Surroundings::of(plan);
-        let mut sockets = read::sockets(&surroundings).unwrap_or_default();
+        let Ok(mut sockets) = read::sockets(&surroundings) else { return SocketTable::default() };
         if plan.facts.translates && plan.fault.hit_check == HitCheck::Required {
             sockets.nated.add(surroundings.target.tracked().unwrap_or_default());
         }
         if can_reset(plan) {
-            self.live_senders = sockets.live_senders();
+            self.stale_senders = Some(sockets.stale_senders());
         }
         sockets
     }

@@ -75,8 +75,8 @@ impl BeforeCommit {
         if !plan.has_rules() || !plan.fault.hit_check.is_judged() {
             return WitnessSearch::default();
         }
-        let Self { live_senders, written_before_wait } = self;
-        let known = AtStart { activity, live_senders, written_before_wait, ..AtStart::default() };
+        let Self { stale_senders, written_before_wait } = self;
+        let known = AtStart { activity, stale_senders, written_before_wait, ..AtStart::default() };
         let started = read::start(plan, surroundings, known).map_err(|error| describe_failure(&error));
         WitnessSearch { started: Mutex::new(Some(started)), found: Mutex::default() }
     }

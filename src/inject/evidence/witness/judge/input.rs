@@ -29,9 +29,9 @@ pub(crate) struct AtStart {
     pub(crate) activity: Activity,
     /// Whether the rules may see other addresses than the sockets have.
     pub(crate) is_behind_nat: bool,
-    /// The open sockets that had nothing to repeat before the commit. A fault can reset a busy connection before
-    /// [`sockets`](Self::sockets) are listed, and only this tells it from one that was gone before the fault.
-    pub(crate) live_senders: HashSet<Flow>,
+    /// The sockets that were closed or retransmitting before the commit. `None` unless the fault can reset a connection
+    /// before [`sockets`](Self::sockets) are listed. Only this tells such a connection from a leftover.
+    pub(crate) stale_senders: Option<HashSet<Flow>>,
     /// The written bytes of the sockets that lacked an ACK when the commit began to wait for ACKs.
     pub(crate) written_before_wait: HashMap<Flow, u64>,
     pub(crate) sockets: SocketTable,

@@ -255,9 +255,7 @@ impl Observations<'_> {
     }
 
     fn is_new_data(&self, flow: Flow) -> bool {
-        let was_reset_at_once =
-            self.start.live_senders.contains(&self.at_sender(flow)) && self.start.sockets.get(flow).is_none();
-        if was_reset_at_once {
+        if self.was_reset_at_once(flow) {
             return true;
         }
         if self.had_no_socket(flow) {
@@ -269,6 +267,20 @@ impl Observations<'_> {
         // With data both ways, a request or its reply was lost, even if the other one is a repetition.
         let is_exchange = self.recording.data.contains(&flow.reversed()) && !self.was_stuck(flow.reversed());
         !self.was_stuck(flow) && (is_exchange || !self.may_have_lost_ack(flow))
+    }
+
+    /// Whether the fault has ended a working sender before the first listing. It may be younger than the previous listing.
+    fn was_reset_at_once(&self, flow: Flow) -> bool {
+        let Some(stale_senders) = &self.start.stale_senders else { return false };
+        let sent = self.at_sender(flow);
+        self.was_missing(sent) && !stale_senders.contains(&sent)
+    }
+
+    /// Whether the start had no socket that sends the flow, although playdead could have seen one.
+    fn was_missing(&self, flow: Flow) -> bool {
+        let host = flow.source.ip();
+        let is_visible = self.start.is_local(host) || self.start.linked_addresses.contains(&host);
+        is_visible && self.start.sockets.get(flow).is_none()
     }
 
     /// Either end may close an idle connection, with or without the fault. That matters only if the client has shut down its
@@ -301,9 +313,7 @@ impl Observations<'_> {
         if !self.records_connects() {
             return false;
         }
-        let is_visible = |host: IpAddr| self.start.is_local(host) || self.start.linked_addresses.contains(&host);
-        let is_missing = |end: Flow| is_visible(end.source.ip()) && self.start.sockets.get(end).is_none();
-        is_missing(self.at_sender(flow)) || is_missing(self.at_sender(flow.reversed()))
+        self.was_missing(self.at_sender(flow)) || self.was_missing(self.at_sender(flow.reversed()))
     }
 
     /// Whether every new connection leaves a trace of its SYN or SYN-ACK.

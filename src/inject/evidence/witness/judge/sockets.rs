@@ -118,9 +118,11 @@ impl SocketTable {
         clients
     }
 
-    /// The flows of the open sockets that have nothing to repeat.
-    pub(crate) fn live_senders(&self) -> HashSet<Flow> {
-        self.open_and_held().filter(|(_, socket)| !socket.is_retransmitting).map(|(flow, _)| *flow).collect()
+    /// The flows of the sockets that may send without any action of a program.
+    pub(crate) fn stale_senders(&self) -> HashSet<Flow> {
+        let is_live =
+            |socket: &Socket| Phase::of(socket) == Phase::Open && socket.is_held() && !socket.is_retransmitting;
+        self.by_flow.iter().filter(|(_, socket)| !is_live(socket)).map(|(flow, _)| *flow).collect()
     }
 
     /// The number of written bytes of each socket that waits for an ACK.

@@ -224,16 +224,23 @@ fn a_connection_that_was_closed_before_the_fault_is_no_hit() {
         ("the sender's socket was gone", dead_host().data(TO_SERVER), NONE),
         ("the reset from a missing socket", dead_host().close(TO_SERVER), NONE),
         (
-            "a connection that the fault has reset at once",
-            on_client(DEAD_PROCESS).data(TO_SERVER).with(|case| case.start.live_senders.extend([flow(TO_SERVER)])),
+            "a connection that the fault has reset at once, however young it was",
+            on_client(DEAD_PROCESS).data(TO_SERVER).with(|case| case.start.stale_senders = Some([].into())),
             "local",
+        ),
+        (
+            "a retransmission that the fault has reset at once",
+            on_client(DEAD_PROCESS)
+                .data(TO_SERVER)
+                .with(|case| case.start.stale_senders = Some([flow(TO_SERVER)].into())),
+            NONE,
         ),
         (
             "a live sender that has got stuck since",
             on_client(DEAD_PROCESS)
                 .data(TO_SERVER)
                 .throughout(Socket { is_retransmitting: true, ..client() })
-                .with(|case| case.start.live_senders.extend([flow(TO_SERVER)])),
+                .with(|case| case.start.stale_senders = Some([].into())),
             NONE,
         ),
         // In these cases, the connection may have been opened during the fault without a trace.

@@ -45,10 +45,10 @@ fn a_client_is_a_program_with_an_open_connection_to_the_peer() {
 }
 
 #[test]
-fn a_live_sender_is_open_and_has_nothing_to_repeat() {
-    assert_eq!(SocketTable::of(&[client()]).live_senders(), [flow(TO_SERVER)].into());
+fn a_stale_sender_is_closed_or_retransmits() {
+    assert_eq!(SocketTable::of(&[client()]).stale_senders(), [].into());
     let others = [Socket { is_retransmitting: true, ..client() }, orphan(FinWait1, server())];
-    assert_eq!(SocketTable::of(&others).live_senders(), [].into());
+    assert_eq!(SocketTable::of(&others).stale_senders(), [flow(TO_SERVER), flow(TO_SERVER).reversed()].into());
 }
 
 #[test]

@@ -94,9 +94,9 @@ test_a_nats_stream_without_a_leader_does_not_affect_the_quorum() {
   first=$(jq -r '.cluster.leader[4:]' stream.json) second=$(jq -r '.cluster.replicas[0].name[4:]' stream.json)
   signal KILL "$first"
   reports_the_stream() { curl -s "10.0.0.$second:8222/healthz" | grep "JetStream stream" >/dev/null; }
-  eventually reports_the_stream
-  becomes "n$second:yes/yes"
-  reports_the_stream
+  # If the killed server also led the meta group, /healthz reports that election for a while instead.
+  has_quorum_meanwhile() { reports_the_stream && health_matches "n$second:yes/yes" && reports_the_stream; }
+  eventually has_quorum_meanwhile
 }
 
 # These are the responses of nats-server 2.15.1.

@@ -203,16 +203,16 @@ impl Evidence<'_> {
         connection.has_frequent_events(self.fault.working_since, self.fault.requested)
     }
 
-    /// From the injection until the last sign of trouble, or until a healthy member first sent data.
+    /// From the injection until the last sign of trouble, or until a healthy member first sent data. A service whose
+    /// requests stay slow has not failed over, although each of them may meet the limit.
     fn failover_time(&self, etcd: &EtcdHistory) -> Option<Duration> {
         if etcd.plan.demand != Demand::Failover || !etcd.is_victim_in_use() {
             return None;
         }
         let first_data = self.data_from_healthy().next()?.before;
-        let streak = self.trace.streak(Duration::ZERO, self.fault.ended(), self.pace.stall(), self.assume);
-        let last_error = self.errors_during_fault().pop();
-        let working_since = streak.map(|streak| streak.first).or(last_error).unwrap_or_default();
-        Some(self.since_injection(first_data.max(working_since)))
+        let streak = self.trace.streak(Duration::ZERO, self.fault.ended(), self.pace.stall(), self.assume)?;
+        let time = self.since_injection(first_data.max(streak.first));
+        (time <= self.limits.gap.unwrap_or(Duration::MAX)).then_some(time)
     }
 }
 

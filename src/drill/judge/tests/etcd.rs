@@ -74,6 +74,8 @@ fn a_service_must_work_again_while_its_member_is_down() {
         let stuck_watch = steadily(HTTP2_EVENT);
         check(vec![
             ("fails over", service(kind).error(2500).ok(3000..END), Passed, "failover after 1.0 s"),
+            ("stays slow", service(kind).ok(2100..4000).ok(8000..END), Passed, "longest gap 4."),
+            ("slow at the end", healed(service(kind).ok(2100..9000)), Passed, "longest gap 3."),
             ("pinned", healed(service(kind).errors(2500..12_000)), Failed, "never left etcd1"),
             ("hangs", healed(service(kind)), Failed, "never left etcd1"),
             ("too slow", service(kind).ok(7500..END), Failed, "did not work again in time"),

@@ -77,7 +77,7 @@ pub(crate) struct DrillArgs {
     /// --etcd has its own rounds, and runs all of them by default. In dead-process, hung-process and dead-host, the
     /// member in use fails only for the service. In no-quorum, it is cut off from the other members but still answers.
     /// In election, the leader's host is dead for everyone. In flap-process and flap-host, the member in use fails for
-    /// 2s of every 5s. In all-refused and all-silent, the service loses every member while the cluster keeps running.
+    /// 2s of every 4s. In all-refused and all-silent, the service loses every member while the cluster keeps running.
     /// all-restart really kills and starts every member.
     #[arg(long, value_enum, ignore_case = true, value_name = "KIND", value_delimiter = ',')]
     #[arg(hide_possible_values = true)]

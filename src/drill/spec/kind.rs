@@ -21,9 +21,9 @@ pub(crate) enum DrillKind {
     NoQuorum,
     /// Make the leader's host dead for everyone.
     Election,
-    /// Apply dead-process for 2 s of every 5.
+    /// Apply dead-process for 2 s of every 4.
     FlapProcess,
-    /// Apply dead-host for 2 s of every 5.
+    /// Apply dead-host for 2 s of every 4.
     FlapHost,
     /// Apply dead-process to every member, only for the service.
     AllRefused,

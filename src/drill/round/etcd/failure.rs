@@ -18,9 +18,10 @@ use crate::linux::thread::start_in;
 use crate::ops::{Injection, Prepared, Subject, TargetSelector};
 use crate::recorded_run::apply_to_nodes;
 
+/// The cycle does not divide 5 s or 10 s. A service with such a period could otherwise use etcd only between the faults.
 const FLAP: FlapSchedule = FlapSchedule {
     down: Duration::from_secs(2),
-    up: Duration::from_secs(3),
+    up: Duration::from_secs(2),
     jitter: 0,
     seed: 0,
     cycles: None,

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Writes a key, watches a key or keeps a lease alive with aetcd.
 
-The library takes one endpoint, and by default has no timeout and no keepalive. --fixed sets both, and makes this
-program connect to the next endpoint after an error.
+The library takes one endpoint, and by default has no timeout and no keepalive. --fixed sets both, requires a leader,
+and makes this program connect to the next endpoint after an error.
 """
 
 import argparse
@@ -23,6 +23,8 @@ KEEPALIVE = {
     # Otherwise gRPC stops pinging on a watch that receives no events.
     "grpc.http2.max_pings_without_data": 0,
 }
+# Otherwise a member without a quorum keeps a watch open, and sends it nothing.
+REQUIRE_LEADER = (("hasleader", "true"),)
 
 
 @dataclass
@@ -35,9 +37,13 @@ class Progress:
 
 def connect(endpoint: str, fixed: bool) -> aetcd.Client:
     host, _, port = endpoint.rpartition(":")
-    if fixed:
-        return aetcd.Client(host, int(port), timeout=1, options=KEEPALIVE)
-    return aetcd.Client(host, int(port))
+    if not fixed:
+        return aetcd.Client(host, int(port))
+
+    client = aetcd.Client(host, int(port), timeout=1, options=KEEPALIVE)
+    # The library has no option for metadata, and replaces this one if you log in with a password.
+    client.metadata = REQUIRE_LEADER
+    return client
 
 
 async def put(client: aetcd.Client, endpoint: str, _progress: Progress) -> None:
@@ -45,6 +51,12 @@ async def put(client: aetcd.Client, endpoint: str, _progress: Progress) -> None:
         await client.put(b"greeting", b"hello")
         print(f"wrote through {endpoint}", flush=True)
         await asyncio.sleep(INTERVAL)
+
+
+async def idle(client: aetcd.Client, endpoint: str, _progress: Progress) -> None:
+    await client.put(b"greeting", b"hello")
+    print(f"wrote through {endpoint}", flush=True)
+    await asyncio.Event().wait()
 
 
 async def watch(client: aetcd.Client, endpoint: str, progress: Progress) -> None:
@@ -67,9 +79,9 @@ async def keep_lease(client: aetcd.Client, endpoint: str, progress: Progress) ->
 
 
 async def main() -> None:
-    operations = {"put": put, "watch": watch, "lease": keep_lease}
+    operations = {"put": put, "watch": watch, "lease": keep_lease, "idle": idle}
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--fixed", action="store_true", help="set a timeout and a keepalive, and use every endpoint")
+    parser.add_argument("--fixed", action="store_true", help="apply the settings that survive a failed member")
     parser.add_argument("operation", choices=operations)
     parser.add_argument("endpoints", nargs="+", metavar="HOST:PORT")
     args = parser.parse_args()

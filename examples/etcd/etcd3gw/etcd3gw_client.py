@@ -8,6 +8,7 @@ the connection has closed.
 
 import argparse
 import itertools
+import signal
 import sys
 import time
 from dataclasses import dataclass
@@ -41,6 +42,12 @@ def put(client: Etcd3Client, endpoint: str, _progress: Progress) -> None:
         time.sleep(INTERVAL)
 
 
+def idle(client: Etcd3Client, endpoint: str, _progress: Progress) -> None:
+    client.put("greeting", "hello")
+    print(f"wrote through {endpoint}", flush=True)
+    signal.pause()
+
+
 def watch(client: Etcd3Client, endpoint: str, progress: Progress) -> None:
     events, _cancel = client.watch("counter", start_revision=progress.next_revision)
     for event in events:
@@ -59,7 +66,7 @@ def keep_lease(client: Etcd3Client, endpoint: str, progress: Progress) -> None:
 
 
 def main() -> None:
-    operations = {"put": put, "watch": watch, "lease": keep_lease}
+    operations = {"put": put, "watch": watch, "lease": keep_lease, "idle": idle}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--fixed", action="store_true", help="set a timeout, and use every endpoint")
     parser.add_argument("operation", choices=operations)

@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
 """Writes a key, watches a key or keeps a lease alive with python-etcd3.
 
-The library takes one endpoint, and by default has no timeout and no keepalive. --fixed sets both, and makes this
-program connect to the next endpoint after an error.
+The library takes one endpoint, and by default has no timeout and no keepalive. --fixed sets both, requires a leader,
+and makes this program connect to the next endpoint after an error.
 """
 
 import argparse
 import itertools
+import signal
 import sys
 import time
 from dataclasses import dataclass
@@ -24,6 +25,8 @@ KEEPALIVE = {
     # Otherwise gRPC stops pinging on a watch that receives no events.
     "grpc.http2.max_pings_without_data": 0,
 }
+# Otherwise a member without a quorum keeps a watch open, and sends it nothing.
+REQUIRE_LEADER = (("hasleader", "true"),)
 
 
 @dataclass
@@ -36,9 +39,14 @@ class Progress:
 
 def connect(endpoint: str, fixed: bool) -> etcd3.Etcd3Client:
     host, _, port = endpoint.rpartition(":")
-    if fixed:
-        return etcd3.client(host, port, timeout=1, grpc_options=list(KEEPALIVE.items()))
-    return etcd3.client(host, port)
+    if not fixed:
+        return etcd3.client(host, port)
+
+    client = etcd3.client(host, port, timeout=1, grpc_options=list(KEEPALIVE.items()))
+    # The library has no option for metadata, and has already created its watcher without any.
+    client.metadata = REQUIRE_LEADER
+    client.watcher = etcd3.watch.Watcher(etcd3.etcdrpc.WatchStub(client.channel), timeout=1, metadata=REQUIRE_LEADER)
+    return client
 
 
 def put(client: etcd3.Etcd3Client, endpoint: str, _progress: Progress) -> None:
@@ -46,6 +54,12 @@ def put(client: etcd3.Etcd3Client, endpoint: str, _progress: Progress) -> None:
         client.put("greeting", "hello")
         print(f"wrote through {endpoint}", flush=True)
         time.sleep(INTERVAL)
+
+
+def idle(client: etcd3.Etcd3Client, endpoint: str, _progress: Progress) -> None:
+    client.put("greeting", "hello")
+    print(f"wrote through {endpoint}", flush=True)
+    signal.pause()
 
 
 def watch(client: etcd3.Etcd3Client, endpoint: str, progress: Progress) -> None:
@@ -68,9 +82,9 @@ def keep_lease(client: etcd3.Etcd3Client, endpoint: str, progress: Progress) -> 
 
 
 def main() -> None:
-    operations = {"put": put, "watch": watch, "lease": keep_lease}
+    operations = {"put": put, "watch": watch, "lease": keep_lease, "idle": idle}
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--fixed", action="store_true", help="set a timeout and a keepalive, and use every endpoint")
+    parser.add_argument("--fixed", action="store_true", help="apply the settings that survive a failed member")
     parser.add_argument("operation", choices=operations)
     parser.add_argument("endpoints", nargs="+", metavar="HOST:PORT")
     args = parser.parse_args()

@@ -1,7 +1,8 @@
 //! Writes a key, watches a key or keeps a lease alive with the etcd-client crate.
 //!
 //! By default, a request has no timeout and a connection has no keepalive, so nothing notices a silent member.
-//! `--fixed` sets both. No setting takes a dead member out of use, so some requests keep failing until it returns.
+//! `--fixed` sets both, and requires a leader. No setting takes a failed member out of use, so some requests keep
+//! failing until it returns.
 
 use std::process::exit;
 use std::time::Duration;
@@ -13,7 +14,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Only some requests go to a dead member. At a lower rate, several seconds could pass without an error.
 const PUT_INTERVAL: Duration = Duration::from_millis(100);
 const LEASE_TTL: i64 = 15;
-const USAGE: &str = "usage: etcd-example [--fixed] put|watch|lease HOST:PORT...";
+const USAGE: &str = "usage: etcd-example [--fixed] put|watch|lease|idle HOST:PORT...";
 
 /// What must outlast a connection. For etcd, 0 means the current revision.
 #[derive(Default)]
@@ -35,11 +36,13 @@ fn options(is_fixed: bool) -> ConnectOptions {
     if !is_fixed {
         return ConnectOptions::new();
     }
-    // etcd closes a connection that pings more often than every 5 s.
+    // etcd closes a connection that pings more often than every 5 s, or that pings without a call in progress.
     ConnectOptions::new()
         .with_timeout(Duration::from_secs(1))
         .with_connect_timeout(Duration::from_secs(1))
         .with_keep_alive(Duration::from_secs(6), Duration::from_secs(2))
+        .with_keep_alive_while_idle(false)
+        .with_require_leader(true)
 }
 
 async fn put(client: &mut Client) -> Result<(), Error> {
@@ -48,6 +51,12 @@ async fn put(client: &mut Client) -> Result<(), Error> {
         println!("wrote through {:x}", member(response.header()));
         sleep(PUT_INTERVAL).await;
     }
+}
+
+async fn idle(client: &mut Client) -> Result<(), Error> {
+    let response = client.put("greeting", "hello", None).await?;
+    println!("wrote through {:x}", member(response.header()));
+    std::future::pending().await
 }
 
 async fn watch(client: &mut Client, progress: &mut Progress) -> Result<(), Error> {
@@ -105,6 +114,7 @@ async fn main() -> Result<(), Error> {
             "put" => put(&mut client).await,
             "watch" => watch(&mut client, &mut progress).await,
             "lease" => keep_lease(&mut client, &mut progress).await,
+            "idle" => idle(&mut client).await,
             _ => fail(USAGE),
         };
         match result {

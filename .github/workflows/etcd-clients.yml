@@ -1,4 +1,4 @@
-# Measures the tables of docs/etcd-clients.md on a fresh runner. scripts/test covers only how they are rendered.
+# Measures the tables of docs/etcd-clients.md and docs/etcd-services.md on fresh runners.
 name: etcd-clients
 on:
   schedule:
@@ -7,9 +7,9 @@ on:
 permissions:
   contents: read
 jobs:
-  measure:
+  clients:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
@@ -29,3 +29,18 @@ jobs:
           path: |
             docs/etcd-clients.md
             target/etcd-clients/records/
+  services:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/setup
+      - name: Drill the services
+        run: scripts/etcd-services >>"$GITHUB_STEP_SUMMARY"
+      - uses: actions/upload-artifact@v7
+        if: always()
+        with:
+          name: etcd-services
+          path: |
+            docs/etcd-services.md
+            target/etcd-services/records/

@@ -1,19 +1,27 @@
 """What is measured, and against which limits. The settings describe `--fixed` in examples/etcd, so change both."""
 
 from dataclasses import dataclass
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from etcd_tables.lab import ADDRESSES, endpoint_of
+from etcd_tables.prepare import ROOT
+
 INSTALLED = ROOT / "target/etcd-clients"
 
-# The lab's members. The first one fails, because the libraries that take one endpoint start there.
-ENDPOINTS = ["10.77.0.11:2379", "10.77.0.12:2379", "10.77.0.13:2379"]
-FAILING_ENDPOINT = ENDPOINTS[0]
+ENDPOINTS = [endpoint_of(member) for member in ADDRESSES]
+# The libraries that take one endpoint start there.
+FAILING_MEMBER = "etcd1"
+FAILING_ENDPOINT = endpoint_of(FAILING_MEMBER)
 
 OPERATIONS = {"put": "Request", "watch": "Watch", "lease": "Lease"}
 VARIANTS = ["defaults", "fixed"]
-FAILURES = ["dead-process", "hung-process", "dead-host", "forgotten", "power-cycle"]
-REAL_FAILURES = ["kill -9", "SIGSTOP", "link down", "power cycle"]
+# These affect only the drilled program.
+DRILL_FAILURES = ["dead-process", "hung-process", "dead-host", "forgotten", "power-cycle"]
+CLUSTER_FAILURES = ["no-quorum", "election"]
+FAILURES = DRILL_FAILURES + CLUSTER_FAILURES
+REAL_FAILURES = ["kill -9", "SIGSTOP", "link down", "power cycle", "peers blackholed", "leader's link down"]
+
+IDLE_OPERATIONS = {"idle": "No calls", "watch": "A watch without events"}
+IDLE_TIME = 60
 
 # In seconds. The limit is the examples' lease TTL, and leaves room for Go's minimum keepalive of 10 s and its timeout.
 FAILOVER_LIMIT = 15
@@ -52,13 +60,16 @@ class Library:
 
 ROTATION = "The library takes one endpoint, so the program connects to the next one after an error."
 GRPC_CORE_SETTINGS = (
-    "`timeout=1`, and the gRPC options `grpc.keepalive_time_ms` 6000, `grpc.http2.ping_timeout_ms` 2000 and "
-    "`grpc.http2.max_pings_without_data` 0"
+    "`timeout=1`, the metadata `hasleader=true`, and the gRPC options `grpc.keepalive_time_ms` 6000, "
+    "`grpc.http2.ping_timeout_ms` 2000 and `grpc.http2.max_pings_without_data` 0"
 )
 # The keys are the directories in examples/etcd.
 LIBRARIES = {
     "clientv3": Library(
-        "Go clientv3", "A 1 s context deadline, `DialKeepAliveTime` 10 s and `DialKeepAliveTimeout` 2 s"
+        "Go clientv3",
+        "A 1 s context deadline, `WithRequireLeader`, `DialKeepAliveTime` 10 s and `DialKeepAliveTimeout` 2 s",
+        "After `ErrNoLeader`, the program repeats the request, or creates the watch again from its last revision.",
+        ("put", "watch"),
     ),
     "python-etcd3": Library("python-etcd3", GRPC_CORE_SETTINGS, ROTATION, tuple(OPERATIONS)),
     "aetcd": Library("aetcd", GRPC_CORE_SETTINGS, ROTATION, tuple(OPERATIONS)),
@@ -66,12 +77,15 @@ LIBRARIES = {
     "node-etcd3": Library(
         "Node etcd3",
         "A 1 s `deadline` in `defaultCallOptions`, `grpc.keepalive_time_ms` 6000, `grpc.keepalive_timeout_ms` 2000, "
-        "a `faultHandling.host` circuit breaker that opens after one failure, and a constant `watchBackoff`",
+        "an interceptor that adds `hasleader=true`, a `faultHandling.host` circuit breaker that opens after one "
+        "failure, and a constant `watchBackoff`",
         "The program resets the watch's start revision after each disconnect.",
         ("watch",),
     ),
     "etcd-client": Library(
-        "Rust etcd-client", "`with_timeout` 1 s, `with_connect_timeout` 1 s and `with_keep_alive` 6 s, 2 s"
+        "Rust etcd-client",
+        "`with_timeout` 1 s, `with_connect_timeout` 1 s, `with_keep_alive` 6 s, 2 s, "
+        "`with_keep_alive_while_idle(false)` and `with_require_leader(true)`",
     ),
 }
 

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from .catalog import (
+    DRILL_FAILURES,
     DRILL_LIMITS,
     ENDPOINTS,
     ERROR_PATTERN,
     FAILING_ENDPOINT,
-    FAILURES,
     SUCCESS_PATTERN,
     Program,
 )
@@ -27,7 +27,7 @@ MAX_ATTEMPTS = 3
 def run_drill(playdead: str, program: Program, failures: list[str], record: Path) -> dict[str, Any]:
     """Returns the report of each round by its failure. Rounds are missing if drill gave up."""
     command = [playdead, "drill", FAILING_ENDPOINT, *DRILL_LIMITS, f"--kinds={','.join(failures)}"]
-    command += [f"--jobs={len(FAILURES)}", f"--ok={SUCCESS_PATTERN}", f"--error={ERROR_PATTERN}"]
+    command += [f"--jobs={len(DRILL_FAILURES)}", f"--ok={SUCCESS_PATTERN}", f"--error={ERROR_PATTERN}"]
     command += [f"--out={record}", "--", *program.command(ENDPOINTS)]
     with open(f"{record}.log", "w") as log:
         subprocess.run(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, check=False)
@@ -72,7 +72,7 @@ def round_of(program: Program, failure: str, report: Any, record: Path) -> Round
 def drill_program(playdead: str, program: Program, records: Path) -> list[Round]:
     """Repeats only the rounds without a verdict, such as those that a pause of drill could have decided."""
     rounds = {}
-    failures = FAILURES
+    failures = DRILL_FAILURES
     for attempt in range(1, MAX_ATTEMPTS + 1):
         record = records / f"{program.name}-{attempt}"
         reports = run_drill(playdead, program, failures, record)

@@ -7,8 +7,9 @@ import subprocess
 import time
 from pathlib import Path
 
+from etcd_tables.lab import wait_until
+
 from .catalog import ENDPOINTS, FAILING_ENDPOINT, FLAP_CYCLES, FLAP_DOWN_MS, FLAP_UP_MS
-from .process import wait_until
 
 
 class SimulatedFlap:

@@ -3,48 +3,41 @@
 python3 -m etcd_clients.measure PLAYDEAD RECORDS RUN drill|real LIBRARIES OPERATIONS
 """
 
-import os
-import signal
-import subprocess
 import sys
 from pathlib import Path
 
-from . import catalog, drills, real, results, sequence
-from .cluster import Writer
+from etcd_tables.command import exit_on_interrupt, give_to_owner
+from etcd_tables.lab import Lab
+
+from . import catalog, drills, idle, results, sequence, together
+from .writer import Writer
 
 
-def measure(playdead: str, records: Path, run: str, mode: str, programs: list[catalog.Program]) -> None:
+def measure(playdead: str, records: Path, run: str, is_real: bool, libraries: list[str], operations: list[str]) -> None:
+    programs = catalog.programs(libraries, operations)
     directory = records / f"run-{run}"
     directory.mkdir()
     observed = results.load(records)
     writer = Writer()
-    writer.start()
 
-    if mode == "real":
-        observed.rounds += real.run_all(playdead, programs, directory)
+    if is_real:
+        writer.start()
+        observed.rounds += together.run_all(Lab(playdead), programs, catalog.REAL_FAILURES, directory)
     else:
+        observed.idles += idle.observe_all(libraries, writer, directory / "idle")
+        writer.start()
+        observed.rounds += together.run_all(Lab(playdead), programs, catalog.CLUSTER_FAILURES, directory)
         observed.rounds += drills.drill_all(playdead, programs, directory)
-    observed.counts += sequence.count_all(playdead, programs, writer, directory / "flap", is_real=mode == "real")
+    observed.counts += sequence.count_all(playdead, programs, writer, directory / "flap", is_real)
     results.save(observed, records)
 
 
-def give_to_owner(records: str) -> None:
-    subprocess.run(["chown", "-hR", f"--reference={records}", records], check=True)
-
-
-def abandon(records: str) -> None:
-    """Exits without waiting for the threads, which would start more drills. Removing the lab ends the programs."""
-    try:
-        give_to_owner(records)
-    finally:
-        os._exit(130)
-
-
 def main() -> None:
-    playdead, records, run, mode, libraries, operations = sys.argv[1:]
-    signal.signal(signal.SIGINT, lambda _signal, _frame: abandon(records))
+    playdead, directory, run, mode, libraries, operations = sys.argv[1:]
+    records = Path(directory)
+    exit_on_interrupt(records)
     try:
-        measure(playdead, Path(records), run, mode, catalog.programs(libraries.split(","), operations.split(",")))
+        measure(playdead, records, run, mode == "real", libraries.split(","), operations.split(","))
     finally:
         give_to_owner(records)
 

@@ -1,51 +1,20 @@
 """Renders results as Markdown, and replaces the generated parts of docs/etcd-clients.md."""
 
-import textwrap
-from collections.abc import Sequence
+from etcd_tables.markdown import (
+    UNTESTED,
+    Result,
+    Verdict,
+    format_range,
+    paragraph,
+    render_cell,
+    replace_generated,
+    table,
+)
 
 from . import catalog
-from .catalog import CONTROL, FAILURES, LIBRARIES, OPERATIONS, REAL_FAILURES, Program
+from .catalog import CONTROL, FAILURES, IDLE_OPERATIONS, LIBRARIES, OPERATIONS, REAL_FAILURES, Program
 from .results import Results
-from .verdict import FIRST_HALF, UNTESTED, Result, Verdict, judge_count, judge_round
-
-
-def format_range(numbers: Sequence[float]) -> str:
-    low = format_number(min(numbers))
-    high = format_number(max(numbers))
-    return low if low == high else f"{low}-{high}"
-
-
-def format_number(number: float) -> str:
-    return f"{number:.1f}" if 0 < number < 1 else f"{number:.0f}"
-
-
-def describe(verdicts: list[Verdict], words: str) -> str:
-    numbers = [verdict.number for verdict in verdicts if verdict.words == words and verdict.number is not None]
-    return words.format(format_range(numbers)) if numbers else words
-
-
-def render_cell(verdicts: list[Verdict]) -> str:
-    """Takes one verdict per run. Only a cell that passed in every run is plain text."""
-    verdicts = verdicts or [UNTESTED]
-    results = {verdict.result for verdict in verdicts}
-    all_words = [verdict.words for verdict in verdicts]
-    distinct_words = list(dict.fromkeys(all_words))
-    if len(results) > 1:
-        parts = [
-            f"{describe(verdicts, words)} ({all_words.count(words)} of {len(verdicts)})" for words in distinct_words
-        ]
-        return f"**varies: {'; '.join(parts)}**"
-
-    text = "; or ".join(describe(verdicts, words) for words in distinct_words)
-    return text if results == {Result.PASSED} else f"**{text}**"
-
-
-def table(header: list[str], rows: list[list[str]]) -> str:
-    return "\n".join(f"| {' | '.join(row)} |" for row in [header, ["---"] * len(header), *rows])
-
-
-def paragraph(text: str) -> str:
-    return textwrap.fill(" ".join(text.split()), width=100, break_on_hyphens=False)
+from .verdict import FIRST_HALF, judge_count, judge_idle, judge_round
 
 
 def row_title(program: Program) -> str:
@@ -79,8 +48,9 @@ def failure_tables(results: Results, failures: list[str]) -> list[str]:
 
 
 def fixed_results(results: Results, program: Program) -> set[Result]:
-    """The results of a program under every failure and the flap, in every run."""
+    """The results of a program under every failure, the flap and idleness, in every run."""
     verdicts = [judge_count(count) for count in results.counts if count.program == program]
+    verdicts += [judge_idle(idle) for idle in results.idles if idle.program.library == program.library]
     for failure in FAILURES:
         verdicts += verdicts_of(results, program, failure) or [UNTESTED]
     return {verdict.result for verdict in verdicts}
@@ -123,6 +93,20 @@ def sequence_blocks(results: Results, heading: str, explanation: str) -> list[st
     return [heading, paragraph(explanation), table(header, rows)]
 
 
+def idle_blocks(results: Results) -> list[str]:
+    rows = []
+    for library in dict.fromkeys(idle.program.library for idle in results.idles):
+        programs = [Program(library, operation, "fixed") for operation in IDLE_OPERATIONS]
+        cells = [render_cell([judge_idle(idle) for idle in results.idles if idle.program == one]) for one in programs]
+        rows.append([LIBRARIES[library].title, *cells])
+    if not rows:
+        return []
+
+    explanation = f"""etcd closes a connection that pings too often, or that pings without a call in progress. So each
+        fixed program also stays idle for {catalog.IDLE_TIME} s on a healthy cluster."""
+    return ["## Idle connections", paragraph(explanation), table(["Library", *IDLE_OPERATIONS.values()], rows)]
+
+
 def count_runs(results: Results) -> str:
     first = results.rounds[0]
     runs = len(verdicts_of(results, first.program, first.failure))
@@ -140,8 +124,9 @@ def render_drills(results: Results) -> str:
     limits = f"""Each program gets three endpoints, and a member that it uses fails for {catalog.DOWN} s. It passes if
         it works through another member, without further errors, within {catalog.FAILOVER_LIMIT} s. Under `forgotten`,
         a new connection to the same member also counts. The limit is the lease's TTL, and leaves room for Go's
-        minimum keepalive of 10 s and for etcd's minimum ping interval of 5 s. The tables show {count_runs(results)}
-        of:"""
+        minimum keepalive of 10 s and for etcd's minimum ping interval of 5 s. Under `no-quorum`, the member is
+        partitioned from the other members. Under `election`, it is the leader, and a dead host for everyone. The
+        tables show {count_runs(results)}. The other five columns come from:"""
     command = f"```sh\nplaydead drill MEMBER {' '.join(catalog.DRILL_LIMITS)} -- PROGRAM\n```"
     legend = f"""Cells that did not pass in every run are bold. A time is the longest gap between successes, or the
         time until the last error if that is longer. "Hangs" means no success while the member is down, and no error
@@ -155,12 +140,13 @@ def render_drills(results: Results) -> str:
         `--cycles={catalog.FLAP_CYCLES}`. The closed connections are the watcher's own, and show that the flap hit
         it."""
     blocks += sequence_blocks(results, "## Lost and repeated events", flap)
+    blocks += idle_blocks(results)
     blocks += ["## Settings", settings_table(results), "## Versions", versions_table(results)]
     return "\n\n".join(blocks)
 
 
 def render_real(results: Results) -> str:
-    explanation = f"""The same programs and limits without playdead's rules, in {count_runs(results)}. A follower
+    explanation = f"""The same programs and limits without playdead's rules, in {count_runs(results)}. A member
         really fails for {catalog.DOWN} s. In the power cycle, it is stopped for that time, then unplugged and killed,
         and returns without its connections. A connection counts as stuck if it never got a reply."""
     flap = """etcd cannot restart as quickly as the flap does, so the watchers count their sequence through a TCP
@@ -183,10 +169,4 @@ def covers_every_program(results: Results) -> bool:
 
 def update(page: str, results: Results) -> str:
     command = "scripts/etcd-clients --real" if is_real(results) else "scripts/etcd-clients"
-    begin = f"<!-- begin: generated by {command} -->"
-    end = f"<!-- end: generated by {command} -->"
-    before, _, rest = page.partition(begin)
-    _, found_end, after = rest.partition(end)
-    if not found_end:
-        raise ValueError(f'the page needs the lines "{begin}" and "{end}"')
-    return f"{before}{begin}\n\n{render(results)}\n\n{end}{after}"
+    return replace_generated(page, command, render(results))

@@ -1,22 +1,13 @@
 """Runs a program outside drill, and timestamps its lines."""
 
+import re
 import subprocess
 import threading
 import time
-from collections.abc import Callable
 from pathlib import Path
 
-from .catalog import Program
+from .catalog import SUCCESS_PATTERN, Program
 from .results import Line
-
-
-def wait_until(condition: Callable[[], bool], timeout: float) -> bool:
-    deadline = time.monotonic() + timeout
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.2)
-    return True
 
 
 class Running:
@@ -31,6 +22,9 @@ class Running:
     def read(self) -> None:
         for text in self.process.stdout or []:
             self.lines.append(Line(time.monotonic(), text.rstrip()))
+
+    def successes(self) -> list[Line]:
+        return [line for line in list(self.lines) if re.match(SUCCESS_PATTERN, line.text)]
 
     def stop(self) -> None:
         self.process.kill()

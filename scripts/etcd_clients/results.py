@@ -48,10 +48,21 @@ class Count:
 
 
 @dataclass
+class Idle:
+    """One program that had nothing to do. Without connections, it is untested."""
+
+    program: Program
+    connections: int = 0
+    closed_connections: int = 0
+    has_missed_event: bool = False
+
+
+@dataclass
 class Results:
     versions: dict[str, str] = field(default_factory=dict)
     rounds: list[Round] = field(default_factory=list)
     counts: list[Count] = field(default_factory=list)
+    idles: list[Idle] = field(default_factory=list)
 
 
 def read_timeline(lines: list[Line], failed: float, end: float) -> Timeline:
@@ -87,4 +98,8 @@ def load(records: Path) -> Results:
     for fields in saved["counts"]:
         fields["program"] = Program(**fields["program"])
         results.counts.append(Count(**fields))
+    # The records of 0.4.0 have none.
+    for fields in saved.get("idles", []):
+        fields["program"] = Program(**fields["program"])
+        results.idles.append(Idle(**fields))
     return results

@@ -5,11 +5,13 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from etcd_tables.lab import wait_until
+
 from .catalog import CONTROL_WATCHER, Program
-from .cluster import Writer
 from .flaps import ProxyFlap, SimulatedFlap
-from .process import Running, wait_until
+from .process import Running
 from .results import Count
+from .writer import Writer
 
 FIRST_PROXY_PORT = 23790
 START_TIMEOUT = 60

@@ -1,31 +1,15 @@
 """Turns observations into a verdict and a few words. A pass needs both drill's verdict and the program's own output."""
 
 from dataclasses import dataclass
-from enum import Enum
 from itertools import pairwise
 
+from etcd_tables.markdown import UNTESTED, Result, Verdict
+
 from .catalog import DOWN, FAILOVER_LIMIT
-from .results import Count, Round, Timeline
+from .results import Count, Idle, Round, Timeline
 
 # The end of the failure's first half. An error that first appears later only reports that a lease has run out.
 FIRST_HALF = DOWN / 2
-
-
-class Result(Enum):
-    PASSED = "passed"
-    FAILED = "failed"
-    UNTESTED = "untested"
-
-
-@dataclass(frozen=True)
-class Verdict:
-    result: Result
-    # Contains "{}" if there is a number. Runs with the same words share them, and show the range of their numbers.
-    words: str
-    number: float | None = None
-
-
-UNTESTED = Verdict(Result.UNTESTED, "untested")
 
 
 @dataclass(frozen=True)
@@ -102,3 +86,13 @@ def judge_count(count: Count) -> Verdict:
     if newest < count.written[-1]:
         return Verdict(Result.FAILED, "stops, and never gets the last {} events", count.written[-1] - newest)
     return Verdict(Result.PASSED, "each event once")
+
+
+def judge_idle(idle: Idle) -> Verdict:
+    if idle.connections == 0:
+        return UNTESTED
+    if idle.closed_connections:
+        return Verdict(Result.FAILED, "loses a connection")
+    if idle.has_missed_event:
+        return Verdict(Result.FAILED, "misses the next event")
+    return Verdict(Result.PASSED, "stays connected")

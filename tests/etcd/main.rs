@@ -25,6 +25,7 @@ testkit::shell_modules!(
     guide,
     known_bugs,
     pasted_input,
+    service_table,
     slow,
     storm_evidence,
     telemetry,

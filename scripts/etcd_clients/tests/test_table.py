@@ -5,8 +5,8 @@ import json
 import pytest
 from etcd_clients import catalog, drills, page, results
 from etcd_clients.catalog import FAILURES, LIBRARIES, OPERATIONS, Program
-from etcd_clients.results import Count, Line, Results, Round, Timeline, read_timeline
-from etcd_clients.verdict import judge_count, judge_round
+from etcd_clients.results import Count, Idle, Line, Results, Round, Timeline, read_timeline
+from etcd_clients.verdict import judge_count, judge_idle, judge_round
 
 WATCH = Program("aetcd", "watch", "fixed")
 
@@ -78,6 +78,19 @@ def test_a_sequence_counts_only_if_the_flap_hit_the_watcher(closed, received, te
     assert page.render_cell([judge_count(Count(WATCH, closed, seconds(1, 5), received))]) == text
 
 
+@pytest.mark.parametrize(
+    ("idle", "text"),
+    [
+        (Idle(WATCH, connections=3), "stays connected"),
+        (Idle(WATCH, connections=3, closed_connections=1), "**loses a connection**"),
+        (Idle(WATCH, connections=1, has_missed_event=True), "**misses the next event**"),
+        (Idle(WATCH), "**untested**"),
+    ],
+)
+def test_an_idle_program_must_keep_its_connections(idle, text):
+    assert page.render_cell([judge_idle(idle)]) == text
+
+
 def test_successes_after_a_lost_lease_are_ignored():
     texts = {1: "renewed through a", 6: "renewed through a", 8: "a warning", 21: catalog.LOST_LEASE, 22: "renewed b"}
     timeline = read_timeline([Line(time, text) for time, text in texts.items()], failed=7, end=30)
@@ -88,7 +101,7 @@ def passing_results():
     rounds = []
     for program in catalog.programs(list(LIBRARIES), list(OPERATIONS)):
         rounds += [Round(program, failure, FAILOVER.timeline) for failure in FAILURES]
-    return Results({"aetcd": "aetcd 9.9"}, rounds, [Count(WATCH, 9, [1, 2], [1, 2])])
+    return Results({"aetcd": "aetcd 9.9"}, rounds, [Count(WATCH, 9, [1, 2], [1, 2])], [Idle(WATCH, 1)])
 
 
 def settings_row(measured):
@@ -104,6 +117,9 @@ def test_settings_pass_only_if_every_round_and_count_did():
 
     measured.counts.append(Count(WATCH, 9, [1, 2, 3], [1, 3]))
     assert settings_row(measured).endswith("| Pass: request, lease. **We found none that pass**: watch. |")
+
+    measured.idles.append(Idle(WATCH, 1, closed_connections=1))
+    assert settings_row(measured).endswith("| **We found none that pass**: request, watch, lease. |")
 
 
 def test_an_update_replaces_only_its_own_part_of_the_page():

@@ -3,8 +3,10 @@
 import json
 import subprocess
 import sys
+from pathlib import Path
 
-from .catalog import INSTALLED, ROOT
+ROOT = Path(__file__).resolve().parents[2]
+ETCD = ROOT / "target/tools/etcd-trixie/etcd"
 
 
 def output_of(*command: str) -> str:
@@ -14,6 +16,15 @@ def output_of(*command: str) -> str:
 def run_script(name: str, *arguments: str) -> None:
     """Keeps stdout free for the table."""
     subprocess.run([str(ROOT / "scripts" / name), *arguments], stdout=sys.stderr, check=True)
+
+
+def run_isolated(*command: str) -> None:
+    """Runs as root in private namespaces, where Python finds these packages."""
+    run_script("isolate", "env", f"PYTHONPATH={ROOT / 'scripts'}", *command)
+
+
+def python_module(name: str) -> list[str]:
+    return [sys.executable, "-B", "-m", name]
 
 
 def build_playdead() -> str:
@@ -27,13 +38,10 @@ def build_playdead() -> str:
     raise ValueError("cargo did not report the path of playdead")
 
 
-def install(libraries: list[str], playdead: str) -> dict[str, str]:
-    """Returns the versions of everything that will run."""
-    run_script("provision", "run", "tools", "deb:mount", "deb:socat", "deb:python3-venv", "deb:ca-certificates")
-    versions = {}
-    for library in libraries:
-        run_script("etcd_clients/install", library)
-        versions[library] = (INSTALLED / library / "versions").read_text().strip()
-    versions["etcd"] = output_of("etcd", "--version").splitlines()[0].split()[-1]
-    versions["playdead"] = output_of(playdead, "--version").split()[1]
-    return versions
+def install_lab(playdead: str) -> dict[str, str]:
+    """Returns the versions of etcd and playdead."""
+    run_script("provision", "run", "tools", "deb:mount", "etcd-trixie")
+    return {
+        "etcd": output_of(str(ETCD), "--version").splitlines()[0].split()[-1],
+        "playdead": output_of(playdead, "--version").split()[1],
+    }

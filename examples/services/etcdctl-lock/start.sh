@@ -1,0 +1,9 @@
+#!/bin/sh
+# A job that must run on only one machine, under the lock of etcd's concurrency package.
+job='python3 -m http.server --bind 127.0.0.1 8000'
+[ -n "$FIXED" ] || exec etcdctl lock job -- $job
+
+# Without a command, etcdctl prints the key when it has the lock, and exits when it has lost it.
+while sleep 1; do
+  etcdctl lock --ttl 20 --keepalive-timeout 2s job | { read -r _ || exit; $job & cat; kill $!; }
+done

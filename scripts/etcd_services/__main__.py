@@ -1,0 +1,101 @@
+"""The command line."""
+
+import argparse
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from etcd_tables import prepare
+from etcd_tables.command import FILTER_HELP, Command, positive_number
+from etcd_tables.markdown import replace_generated
+from etcd_tables.prepare import ROOT
+
+from . import page, results
+from .catalog import PROGRAMS, ROUNDS, Service, services
+
+PAGE = ROOT / "docs/etcd-services.md"
+DEFAULT_JOBS = 4
+DESCRIPTION = """\
+Runs `playdead drill --etcd` on the programs in examples/services, and prints
+the results as tables. Without --program or --round, it also replaces the
+tables in docs/etcd-services.md.
+
+A round that does not pass runs three times, and then once under the real
+failure. Installs what is missing, builds playdead, and calls sudo when needed."""
+EXIT_CODES = """\
+exit codes:
+  0  every round has a verdict, even if programs failed
+  1  error
+  2  usage error
+  3  a round was untested in every run, or the real failure contradicts it"""
+COMMAND = Command("etcd-services", DESCRIPTION, EXIT_CODES)
+
+
+def saved_results(text: str) -> results.Results:
+    try:
+        saved = results.load(Path(text))
+    except (OSError, ValueError, KeyError, TypeError) as error:
+        raise argparse.ArgumentTypeError(f"{text} has no readable results") from error
+    if not saved.rows:
+        raise argparse.ArgumentTypeError(f"{text} has no finished drill")
+    return saved
+
+
+def parse_arguments() -> argparse.Namespace:
+    add = COMMAND.add_argument
+    add("--program", action="append", choices=PROGRAMS, metavar="NAME", help=FILTER_HELP)
+    add("--round", action="append", choices=ROUNDS, metavar="NAME", help=FILTER_HELP)
+    add("--jobs", type=positive_number, metavar="N", help=f"run N drills at the same time [default: {DEFAULT_JOBS}]")
+    return COMMAND.parse_with_common_options(saved_results)
+
+
+def install(programs: list[str], playdead: str) -> dict[str, str]:
+    """Returns the versions of everything that will run."""
+    installer = str(ROOT / "scripts/etcd_services/install")
+    versions = {program: prepare.output_of(installer, program).strip() for program in programs}
+    return versions | prepare.install_lab(playdead)
+
+
+def measure_service(playdead: str, service: Service, rounds: list[str], records: Path) -> None:
+    directory = records / service.name
+    directory.mkdir()
+    arguments = [playdead, service.program, service.variant, ",".join(rounds), str(directory)]
+    prepare.run_isolated(*prepare.python_module("etcd_services.measure"), *arguments)
+    COMMAND.say(f"{service.name}: done")
+
+
+def measure(args: argparse.Namespace) -> results.Results:
+    programs = [name for name in PROGRAMS if name in (args.program or PROGRAMS)]
+    rounds = [name for name in ROUNDS if name in (args.round or ROUNDS)]
+    records = COMMAND.create_records(args.out or ROOT / "target/etcd-services/records")
+    playdead = args.playdead or prepare.build_playdead()
+    results.save_versions(install(programs, playdead), records)
+
+    COMMAND.say(f"the records are in {records}")
+    with ThreadPoolExecutor(args.jobs or DEFAULT_JOBS) as pool:
+        list(pool.map(lambda service: measure_service(playdead, service, rounds, records), services(programs)))
+    return results.load(records)
+
+
+def report(observed: results.Results) -> int:
+    text = page.render(observed)
+    print(text)
+    if page.is_complete(observed):
+        PAGE.write_text(replace_generated(PAGE.read_text(), "scripts/etcd-services", text))
+        COMMAND.say(f"updated {PAGE.relative_to(ROOT)}")
+
+    exit_code = 0
+    for service, row in observed.rows.items():
+        for name, cell in row.items():
+            if cell.doubt:
+                COMMAND.say(f"{service.name}, {name}: {cell.doubt}")
+                exit_code = 3
+    return exit_code
+
+
+def main() -> int:
+    args = parse_arguments()
+    return report(args.saved or measure(args))
+
+
+if __name__ == "__main__":
+    COMMAND.run(main)

@@ -1,0 +1,89 @@
+"""From drill's rounds to the tables. tests/etcd/service_table.sh runs these tests."""
+
+import pytest
+from etcd_services import catalog, drills, page, results
+from etcd_services.catalog import PROGRAMS, ROUNDS, Service
+from etcd_services.results import Cell, Results, Run
+from etcd_tables.markdown import replace_generated
+from etcd_tables.prepare import ROOT
+
+TRAEFIK = Service("traefik", "defaults")
+PASSED = Run("passed", seconds=2)
+FAILED = Run("failed", "stuck on etcd1")
+UNTESTED = Run("untested", "drill itself was paused")
+
+
+def turn(result, kind="dead-host", **times):
+    return {"kind": kind, "result": result, "summary": f"it {result}", "longest_gap_ms": 9000, **times}
+
+
+@pytest.mark.parametrize(
+    ("turns", "expected"),
+    [
+        ([turn("passed", failover_ms=1000), turn("passed", failover_ms=3000)], Run("passed", seconds=3)),
+        ([turn("passed", failover_ms=None), turn("skipped")], Run("passed", seconds=9)),
+        ([turn("passed", "all-silent", recovery_ms=500)], Run("passed", seconds=0.5)),
+        ([turn("passed"), turn("failed")], Run("failed", "it failed")),
+        ([turn("passed"), turn("untested")], Run("untested", "it untested")),
+        ([turn("skipped")], Run("untested", "drill did not run it")),
+        ([], Run("untested", "drill did not run it")),
+    ],
+)
+def test_a_round_passes_only_if_every_turn_does(turns, expected):
+    assert drills.run_of(turns) == expected
+
+
+def test_only_the_rounds_that_did_not_pass_run_three_times(monkeypatch, tmp_path):
+    outcomes = {"dead-process": PASSED, "dead-host": FAILED, "election": UNTESTED}
+    monkeypatch.setattr(drills, "drill", lambda _example, rounds, _record: {name: outcomes[name] for name in rounds})
+    row = drills.measure_row(None, list(outcomes), tmp_path)
+    assert row == {"dead-process": Cell([PASSED]), "dead-host": Cell([FAILED] * 3), "election": Cell([UNTESTED] * 3)}
+
+
+@pytest.mark.parametrize(
+    ("cell", "text", "doubt"),
+    [
+        (Cell([PASSED]), "2 s", None),
+        (Cell([FAILED] * 3, FAILED), "**fails**", None),
+        (Cell([FAILED] * 3), "**fails**", None),
+        (Cell([FAILED] * 3, PASSED), "**fails**", "not confirmed by the real failure"),
+        (Cell([FAILED] * 3, UNTESTED), "**fails**", "not confirmed by the real failure"),
+        (Cell([FAILED, PASSED, PASSED], PASSED), "**varies: fails (1 of 3); 2 s (2 of 3)**", None),
+        (Cell([UNTESTED, PASSED, PASSED]), "**varies: untested (1 of 3); 2 s (2 of 3)**", None),
+        (Cell([UNTESTED] * 3), "**untested**", "untested"),
+    ],
+)
+def test_a_cell_is_plain_only_if_it_passed(cell, text, doubt):
+    assert f"| Traefik, defaults | {text} |" in page.render(Results(rows={TRAEFIK: {"dead-host": cell}}))
+    assert cell.doubt == doubt
+
+
+def test_a_contradiction_is_shown():
+    text = page.render(Results(rows={TRAEFIK: {"dead-host": Cell([FAILED] * 3, PASSED)}}))
+    assert "| Traefik, defaults | dead-host | 3 of 3 | stuck on etcd1 | Link down: **passes** |" in text
+
+
+def test_only_complete_results_replace_the_tables(tmp_path):
+    rows = {service: {name: Cell([FAILED], FAILED) for name in ROUNDS} for service in catalog.services(list(PROGRAMS))}
+    results.save_versions({"traefik": "9.9"}, tmp_path)
+    for service, row in rows.items():
+        (tmp_path / service.name).mkdir()
+        results.save_row(row, tmp_path / service.name)
+    loaded = results.load(tmp_path)
+    assert loaded == Results({"traefik": "9.9"}, rows)
+    assert page.is_complete(loaded)
+
+    old = (ROOT / "docs/etcd-services.md").read_text()
+    assert "| Traefik | 9.9 |" in replace_generated(old, "scripts/etcd-services", page.render(loaded))
+
+    del loaded.rows[TRAEFIK]["election"]
+    assert not page.is_complete(loaded)
+    del loaded.rows[TRAEFIK]
+    assert not page.is_complete(loaded)
+
+
+def test_every_folder_is_measured_with_its_settings():
+    folders = [path for path in catalog.EXAMPLES.iterdir() if path.is_dir()]
+    assert {folder.name for folder in folders} == set(PROGRAMS)
+    for folder in folders:
+        assert ("FIXED" in (folder / "start.sh").read_text()) == bool(PROGRAMS[folder.name].settings)

@@ -1,0 +1,1 @@
+"""What scripts/etcd-clients and scripts/etcd-services share."""

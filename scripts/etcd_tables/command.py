@@ -1,0 +1,87 @@
+"""The parts of both command lines that are the same. A command runs as the user, and measures as root."""
+
+import argparse
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import NoReturn
+
+FILTER_HELP = "test only this %(dest)s; can be repeated [possible values: %(choices)s]"
+
+
+class Command(argparse.ArgumentParser):
+    def __init__(self, name: str, description: str, exit_codes: str) -> None:
+        formatter = argparse.RawDescriptionHelpFormatter
+        super().__init__(f"scripts/{name}", description=description, epilog=exit_codes, formatter_class=formatter)
+        self.name = name
+
+    def say(self, message: str) -> None:
+        print(f"{self.name}: {message}", file=sys.stderr)
+
+    def error(self, message: str) -> NoReturn:
+        self.say(f"{message}; see --help")
+        sys.exit(2)
+
+    def parse_with_common_options(self, load: Callable[[str], object]) -> argparse.Namespace:
+        """`load` reads the directory of --from. The result is in `saved`."""
+        add = self.add_argument
+        add("--out", type=Path, metavar="DIR", help=f"save the records under DIR [default: target/{self.name}/records]")
+        add("--playdead", type=executable, metavar="BINARY", help="use this playdead instead of building it")
+        add("--from", dest="saved", type=load, metavar="DIR", help="render earlier records instead of measuring")
+        args = self.parse_args()
+        if args.saved and any(value for name, value in vars(args).items() if name != "saved"):
+            self.error("--from cannot be used with other options")
+        return args
+
+    def create_records(self, parent: Path) -> Path:
+        try:
+            parent.mkdir(parents=True, exist_ok=True)
+            return Path(tempfile.mkdtemp(prefix=time.strftime("%Y%m%d-%H%M%S-"), dir=parent)).resolve()
+        except OSError:
+            self.say(f"cannot write to {parent}; choose another directory with --out")
+            sys.exit(2)
+
+    def run(self, main: Callable[[], int]) -> NoReturn:
+        try:
+            sys.exit(main())
+        except subprocess.CalledProcessError as error:
+            self.say(f"{error.cmd[0]} failed with exit code {error.returncode}")
+        except (OSError, ValueError) as error:
+            self.say(str(error))
+        except KeyboardInterrupt:
+            sys.exit(130)
+        sys.exit(1)
+
+
+def positive_number(text: str) -> int:
+    if not text.isdecimal() or int(text) == 0:
+        raise argparse.ArgumentTypeError(f'"{text}" is not a positive number')
+    return int(text)
+
+
+def executable(text: str) -> str:
+    if not os.path.isfile(text) or not os.access(text, os.X_OK):
+        raise argparse.ArgumentTypeError(f"{text} is not an executable file")
+    return os.path.abspath(text)
+
+
+def give_to_owner(records: Path) -> None:
+    """For what root has written there."""
+    subprocess.run(["chown", "-hR", f"--reference={records}", records], check=True)
+
+
+def exit_on_interrupt(records: Path) -> None:
+    """Exits without waiting for the threads, which would start more drills. Removing the lab ends the programs."""
+
+    def abandon(_signal: int, _frame: object) -> None:
+        try:
+            give_to_owner(records)
+        finally:
+            os._exit(130)
+
+    signal.signal(signal.SIGINT, abandon)

@@ -1,0 +1,47 @@
+#!/usr/bin/env bash
+# `scripts/etcd-services` and the folders of examples/services. A scheduled workflow measures all of them.
+
+source "$TESTS/kit/src/cluster.sh"
+
+# The script installs into its own clone, and may update that clone's page.
+mkdir -p target/tools docs
+cp -R "$REPOSITORY"/{scripts,examples} .
+etcd_services() { scripts/etcd-services "$@"; }
+
+test_observations_become_the_table() {
+  cp "$REPOSITORY/docs/etcd-services.md" docs
+  mkdir /run/pytest
+  TMPDIR=/run/pytest PYTHONPATH=scripts /usr/bin/python3 -B -m pytest -q -p no:cacheprovider scripts/etcd_services/tests
+}
+
+test_a_round_without_a_verdict_gives_exit_code_3() {
+  mkdir -p records/traefik-defaults
+  echo '{}' >records/versions.json
+  echo '{"dead-host": {"runs": [{"result": "untested"}], "real": null}}' >records/traefik-defaults/results.json
+  ends 3 etcd_services --from records
+  says '| Traefik, defaults | **untested** |' 'traefik-defaults, dead-host: untested'
+}
+
+# tier: slow
+test_bad_input_gets_one_line_and_exit_code_2() {
+  refused() {
+    ends 2 etcd_services "${@:2}"
+    says "$1"
+    [ "$(wc -l <<<"$said")" = 1 ]
+  }
+  refused "invalid choice: 'nginx'" --program nginx
+  refused "invalid choice: 'slow'" --round slow
+  refused '"0" is not a positive number' --jobs 0
+  refused '/run has no readable results' --from /run
+  refused 'cannot write to /dev/null' --out /dev/null
+}
+
+# tier: slow
+test_a_job_outlives_its_lock_in_a_drill_and_under_the_real_failure() {
+  ln -s "$REPOSITORY/target/tools/etcd-trixie" target/tools
+  ends 0 etcd_services --playdead "$PLAYDEAD" --program etcdctl-lock --round dead-process --round all-silent
+  grep -E '^\| etcdctl lock, defaults \| [0-9.]+ s \|$' <<<"$said"
+  [ "$(grep -cE '^\| etcdctl lock, fixed \| [0-9.]+ s \|$' <<<"$said")" = 2 ]
+  says '| etcdctl lock, defaults | **fails** |' '| etcd | 3.5.'
+  says "| etcdctl lock, defaults | all-silent | 3 of 3 | --when-alone failed | The service's link down: fails too |"
+}

@@ -5,17 +5,18 @@ cause="Patroni divides retry_timeout among the members, but waits that long for 
   the primary only after the leader key has expired. No watchdog is configured."
 fault="All members look like dead hosts to the primary, which also cannot reach its replica. A client on each node keeps
   inserting rows. The timeouts are Patroni's defaults."
-control="The same fault, but Patroni uses only the members' IPv4 addresses."
+control="The same fault, but the members' names have only their IPv4 addresses."
 observation="the old primary's last commit came"
 buggy="[0-9.]+ s after the new primary's first"
 correct="[0-9.]+ s before the new primary's first"
 
 program=etcd
-client="Patroni 4.1.6"
+client="Patroni $(cat "$libraries/version" 2>/dev/null)"
 needs=(run etcd-trixie)
 # PostgreSQL refuses to run as root, so node.sh switches users.
 run_flags=(--privileged)
 server() { echo "$root/target/tools/etcd-trixie/etcd"; }
 install_libraries() {
-  "$root/scripts/etcd_services/install" patroni && cp -R "$root/target/tools/services/patroni/." "$1"
+  "$root/scripts/etcd_services/install" patroni >"$1/version" &&
+    cp -R "$root/target/tools/services/patroni/." "$1"
 }

@@ -8,15 +8,17 @@ cd "$PLAYDEAD_WORK/$1"
 mount --bind "$LIBRARIES" libraries
 postgres=$(printf '%s\n' /usr/lib/postgresql/*/bin/postgres | sort --version-sort | tail -n 1)
 
-# Each name has an IPv4 and an IPv6 address. Without use_proxies, Patroni switches to the names that the members advertise.
-etcd='hosts: "etcd1:2379,etcd2:2379,etcd3:2379"'
-[ "$ROLE" = bug ] || etcd='hosts: "10.77.0.11:2379,10.77.0.12:2379,10.77.0.13:2379", use_proxies: true'
+# Each member's name has an IPv4 and an IPv6 address, except in the control.
+if [ "$ROLE" = control ]; then
+  grep -v : /etc/hosts >hosts
+  mount --bind hosts /etc/hosts
+fi
 
 cat >patroni.yml <<END
 scope: bug
 name: $1
 restapi: {listen: "0.0.0.0:8008", connect_address: "$2:8008"}
-etcd3: {$etcd}
+etcd3: {hosts: "etcd1:2379,etcd2:2379,etcd3:2379"}
 bootstrap: {dcs: {ttl: 30, loop_wait: 10, retry_timeout: 10}, initdb: [no-sync, {locale: C}]}
 postgresql:
   listen: 0.0.0.0:5432

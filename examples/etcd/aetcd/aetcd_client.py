@@ -60,6 +60,8 @@ async def idle(client: aetcd.Client, endpoint: str, _progress: Progress) -> None
 
 
 async def watch(client: aetcd.Client, endpoint: str, progress: Progress) -> None:
+    if progress.next_revision is None:
+        progress.next_revision = (await client.get_prefix(b"counter")).header.revision + 1
     async for event in await client.watch(b"counter", start_revision=progress.next_revision):
         progress.next_revision = event.kv.mod_revision + 1
         print(f"received {event.kv.value.decode()} through {endpoint}", flush=True)

@@ -82,7 +82,11 @@ func idle(client *clientv3.Client) {
 func watch(client *clientv3.Client) {
 	var nextRevision int64
 	for {
-		for response := range client.Watch(baseContext(), "counter", clientv3.WithRev(nextRevision)) {
+		responses := client.Watch(baseContext(), "counter", clientv3.WithRev(nextRevision), clientv3.WithCreatedNotify())
+		for response := range responses {
+			if response.Created && nextRevision == 0 {
+				nextRevision = response.Header.Revision + 1
+			}
 			if err := response.Err(); errors.Is(err, rpctypes.ErrCompacted) {
 				errorLog.Fatal(err)
 			} else if err != nil {

@@ -63,6 +63,8 @@ def idle(client: etcd3.Etcd3Client, endpoint: str, _progress: Progress) -> None:
 
 
 def watch(client: etcd3.Etcd3Client, endpoint: str, progress: Progress) -> None:
+    if progress.next_revision is None:
+        progress.next_revision = client.get_response("counter").header.revision + 1
     events, _cancel = client.watch("counter", start_revision=progress.next_revision)
     for event in events:
         progress.next_revision = event.mod_revision + 1

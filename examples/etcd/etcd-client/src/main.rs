@@ -66,6 +66,9 @@ async fn watch(client: &mut Client, progress: &mut Progress) -> Result<(), Error
         if response.canceled() {
             fail("the server has cancelled the watch");
         }
+        if progress.next_revision == 0 {
+            progress.next_revision = response.header().map_or(0, |header| header.revision() + 1);
+        }
         for pair in response.events().iter().filter_map(|event| event.kv()) {
             progress.next_revision = pair.mod_revision() + 1;
             println!("received {} through {:x}", pair.value_str()?, member(response.header()));

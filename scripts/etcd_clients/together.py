@@ -7,7 +7,19 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from etcd_tables.lab import BLACKHOLE, KILL, PAUSE, UNPLUG, Failure, Lab, leader_id, member_id, others, wait_until
+from etcd_tables.lab import (
+    BLACKHOLE,
+    KILL,
+    PAUSE,
+    UNPLUG,
+    Failure,
+    Lab,
+    answers,
+    leader_id,
+    member_id,
+    others,
+    wait_until,
+)
 
 from .catalog import (
     DOWN,
@@ -92,12 +104,14 @@ FAILURES_OF_LEADER = ["election", "leader's link down"]
 FAILURES_OF_QUORUM = ["no-quorum", "peers blackholed"]
 
 
-def confirm_failure(failure: str, failing_id: int) -> None:
+def confirm_failure(failure: str) -> None:
     """Otherwise every program would pass a failure that had no effect."""
-    if failure in FAILURES_OF_QUORUM and leader_id(FAILING_MEMBER) is not None:
-        raise RuntimeError(f"{FAILING_MEMBER} still has a leader under {failure}")
-    if leader_id(others(FAILING_MEMBER)[0]) in (None, failing_id):
-        raise RuntimeError(f"the other members have no leader of their own under {failure}")
+    if failure in FAILURES_OF_QUORUM:
+        has_failed = leader_id(FAILING_MEMBER) is None
+    else:
+        has_failed = not answers(FAILING_MEMBER)
+    if not has_failed:
+        raise RuntimeError(f"{FAILING_MEMBER} still works under {failure}")
 
 
 def processes_in_handshake() -> set[int]:
@@ -115,8 +129,8 @@ def processes_in_handshake() -> set[int]:
     return pids
 
 
-def start_all(programs: list[Program], failing_id: int) -> list[Running]:
-    member_names = {FAILING_ENDPOINT, f"{failing_id:x}"}
+def start_all(programs: list[Program]) -> list[Running]:
+    member_names = {FAILING_ENDPOINT, f"{member_id(FAILING_MEMBER):x}"}
     with ThreadPoolExecutor(len(programs)) as pool:
         starts = [pool.submit(start_on_member, program, member_names) for program in programs]
     clients = [start.result() for start in starts]
@@ -129,13 +143,12 @@ def run_failure(lab: Lab, programs: list[Program], failure: str, records: Path) 
     else:
         lab.make_follower(FAILING_MEMBER)
 
-    failing_id = member_id(FAILING_MEMBER)
-    clients = start_all(programs, failing_id)
+    clients = start_all(programs)
     try:
         failed = time.monotonic()
         FAILURES[failure].begin(lab, FAILING_MEMBER)
         time.sleep(DOWN)
-        confirm_failure(failure, failing_id)
+        confirm_failure(failure)
         FAILURES[failure].end(lab, FAILING_MEMBER)
         time.sleep(RECOVERY_TIMEOUT)
         end = time.monotonic()

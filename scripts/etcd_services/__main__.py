@@ -1,7 +1,6 @@
 """The command line."""
 
 import argparse
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from etcd_tables import prepare
@@ -10,7 +9,7 @@ from etcd_tables.markdown import replace_generated
 from etcd_tables.prepare import ROOT
 
 from . import page, results
-from .catalog import PROGRAMS, ROUNDS, Service, services
+from .catalog import PROGRAMS, ROUNDS
 
 PAGE = ROOT / "docs/etcd-services.md"
 DEFAULT_JOBS = 4
@@ -26,7 +25,7 @@ exit codes:
   0  every round has a verdict, even if programs failed
   1  error
   2  usage error
-  3  a round was untested in every run, or the real failure contradicts it"""
+  3  a round was untested in every run, or the real failure did not confirm it"""
 COMMAND = Command("etcd-services", DESCRIPTION, EXIT_CODES)
 
 
@@ -55,14 +54,6 @@ def install(programs: list[str], playdead: str) -> dict[str, str]:
     return versions | prepare.install_lab(playdead)
 
 
-def measure_service(playdead: str, service: Service, rounds: list[str], records: Path) -> None:
-    directory = records / service.name
-    directory.mkdir()
-    arguments = [playdead, service.program, service.variant, ",".join(rounds), str(directory)]
-    prepare.run_isolated(*prepare.python_module("etcd_services.measure"), *arguments)
-    COMMAND.say(f"{service.name}: done")
-
-
 def measure(args: argparse.Namespace) -> results.Results:
     programs = [name for name in PROGRAMS if name in (args.program or PROGRAMS)]
     rounds = [name for name in ROUNDS if name in (args.round or ROUNDS)]
@@ -71,8 +62,8 @@ def measure(args: argparse.Namespace) -> results.Results:
     results.save_versions(install(programs, playdead), records)
 
     COMMAND.say(f"the records are in {records}")
-    with ThreadPoolExecutor(args.jobs or DEFAULT_JOBS) as pool:
-        list(pool.map(lambda service: measure_service(playdead, service, rounds, records), services(programs)))
+    arguments = [playdead, ",".join(programs), ",".join(rounds), str(args.jobs or DEFAULT_JOBS), str(records)]
+    prepare.run_isolated(*prepare.python_module("etcd_services.measure"), *arguments)
     return results.load(records)
 
 

@@ -27,7 +27,9 @@ PROGRAMS = {
     "kube-apiserver": Program("kube-apiserver"),
     "patroni": Program("Patroni", "`loop_wait: 5` and `retry_timeout: 5`"),
     "etcdctl-lock": Program(
-        "etcdctl lock", "`--ttl 20 --keepalive-timeout 2s`, and a script that stops the job when etcdctl exits"
+        "etcdctl lock",
+        "`--ttl 20 --keepalive-timeout 2s`, and a script that starts the job 3 s after it has the lock, and stops it "
+        "when etcdctl exits",
     ),
     "traefik": Program(
         "Traefik",

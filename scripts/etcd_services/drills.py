@@ -9,12 +9,17 @@ from .catalog import CLUSTER_ROUNDS, MAX_RUNS
 from .example import Example
 from .results import Cell, Row, Run
 
+LATE_DAMAGE = "broke after "
 
-def seconds_of(turn: Any) -> float:
-    """The same time as in the turn's summary."""
+
+def run_of_pass(turn: Any) -> Run:
+    """Has the same time as the turn's summary."""
     if turn["kind"] in CLUSTER_ROUNDS:
-        return float(turn["recovery_ms"]) / 1000
-    return float(turn["longest_gap_ms"] if turn.get("failover_ms") is None else turn["failover_ms"]) / 1000
+        return Run("passed", "{} s", turn["recovery_ms"] / 1000)
+    if turn["failover_ms"] is not None:
+        return Run("passed", "{} s", turn["failover_ms"] / 1000)
+    is_on_follower = turn["kind"] == "election" and turn["members"][0] not in turn["members_in_use"]
+    return Run("passed", "gap {} s, on a follower" if is_on_follower else "gap {} s", turn["longest_gap_ms"] / 1000)
 
 
 def run_of(turns: list[Any]) -> Run:
@@ -24,10 +29,22 @@ def run_of(turns: list[Any]) -> Run:
             if turn["result"] == result:
                 return Run(result, turn["summary"])
 
-    passed = [turn for turn in turns if turn["result"] == "passed"]
+    passed = [run_of_pass(turn) for turn in turns if turn["result"] == "passed"]
     if not passed:
         return Run("untested", "drill did not run it")
-    return Run("passed", seconds=max(seconds_of(turn) for turn in passed))
+    return max(passed, key=lambda run: run.seconds or 0)
+
+
+def round_to_blame(turn: Any) -> str:
+    """drill reports damage that appears late in the next turn."""
+    summary = str(turn["summary"])
+    return summary.removeprefix(LATE_DAMAGE) if summary.startswith(LATE_DAMAGE) else str(turn["kind"])
+
+
+def runs_of(turns: list[Any], rounds: list[str], exit_code: int) -> dict[str, Run]:
+    if exit_code not in (0, 3):
+        return dict.fromkeys(rounds, Run("untested", f"drill exited with {exit_code}"))
+    return {name: run_of([turn for turn in turns if round_to_blame(turn) == name]) for name in rounds}
 
 
 def read_turns(record: Path) -> list[Any]:
@@ -41,9 +58,10 @@ def drill(example: Example, rounds: list[str], record: Path) -> dict[str, Run]:
     if not example.is_privileged:
         command.append(f"--user={example.user}")
     with open(f"{record}.log", "w") as log:
-        subprocess.run(command, cwd=example.directory, env=example.environment, stdout=log, stderr=log, check=False)
-    turns = read_turns(record)
-    return {name: run_of([turn for turn in turns if turn["kind"] == name]) for name in rounds}
+        finished = subprocess.run(
+            command, cwd=example.directory, env=example.environment, stdout=log, stderr=log, check=False
+        )
+    return runs_of(read_turns(record), rounds, finished.returncode)
 
 
 def measure_row(example: Example, rounds: list[str], records: Path) -> Row:

@@ -4,8 +4,8 @@ PostgreSQL refuses to run as root, and other users may not be able to enter this
 are mounted in a temporary directory, which needs a private mount namespace.
 """
 
+import argparse
 import os
-import re
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -22,26 +22,15 @@ DEFAULT_LIMIT = 15
 class Example:
     directory: Path
     environment: dict[str, str]
-    # What drill.sh passes to playdead.
-    arguments: str
-
-    @property
-    def is_privileged(self) -> bool:
-        return "--privileged" in self.arguments
+    # From the arguments of drill.sh.
+    is_privileged: bool
+    limit: int
+    always: str | None
+    when_alone: str | None
 
     @property
     def user(self) -> str:
         return "root" if self.is_privileged else "nobody"
-
-    @property
-    def limit(self) -> int:
-        found = re.search(r"--max-gap ([0-9]+)s", self.arguments)
-        return int(found[1]) if found else DEFAULT_LIMIT
-
-    def check(self, option: str) -> str | None:
-        """The script of --request, --always or --when-alone."""
-        found = re.search(rf"{option} (\S+)", self.arguments)
-        return found[1] if found else None
 
 
 @contextmanager
@@ -63,10 +52,18 @@ def directory_with_playdead(binary: str) -> Iterator[str]:
         yield directory
 
 
-def read_arguments(directory: Path, environment: dict[str, str]) -> str:
+def read_example(directory: Path, environment: dict[str, str]) -> Example:
     """Runs drill.sh with `echo` as its playdead."""
     with directory_with_playdead("/bin/echo") as stub:
-        return subprocess.check_output(["./drill.sh"], cwd=directory, env={**environment, "PATH": stub}, text=True)
+        command = subprocess.check_output(["./drill.sh"], cwd=directory, env={**environment, "PATH": stub}, text=True)
+
+    parser = argparse.ArgumentParser("drill.sh", allow_abbrev=False)
+    parser.add_argument("--privileged", action="store_true")
+    parser.add_argument("--max-gap", type=lambda text: int(text.removesuffix("s")), default=DEFAULT_LIMIT)
+    parser.add_argument("--always")
+    parser.add_argument("--when-alone")
+    args, _ = parser.parse_known_args(command.split())
+    return Example(directory, environment, args.privileged, args.max_gap, args.always, args.when_alone)
 
 
 @contextmanager
@@ -81,4 +78,4 @@ def prepared(service: Service, playdead: str) -> Iterator[Example]:
             "TMPDIR": os.environ["TMPDIR"],
             "FIXED": "1" if service.variant == "fixed" else "",
         }
-        yield Example(directory, environment, read_arguments(directory, environment))
+        yield read_example(directory, environment)

@@ -1,40 +1,56 @@
-"""Measures one service, as root in private namespaces.
+"""Measures the services, as root in private namespaces. Adds their rows to the results in RECORDS.
 
-python3 -m etcd_services.measure PLAYDEAD PROGRAM VARIANT ROUNDS RECORDS
+python3 -m etcd_services.measure PLAYDEAD PROGRAMS ROUNDS JOBS RECORDS
 """
 
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from etcd_tables.command import exit_on_interrupt, give_to_owner
 from etcd_tables.lab import in_lab
-from etcd_tables.prepare import python_module
+from etcd_tables.prepare import python_module, run_isolated
 
 from . import drills, results
-from .catalog import Service
+from .catalog import Service, services
 from .example import prepared
 from .real import can_confirm
+from .results import Run
+
+
+def run_real(playdead: str, service: Service, name: str, directory: Path) -> None:
+    """Each round gets a new lab, so that no process, key or address of an earlier one is left."""
+    arguments = [playdead, service.program, service.variant, name, str(directory)]
+    try:
+        run_isolated(*in_lab(playdead), *python_module("etcd_services.real"), *arguments)
+    except subprocess.CalledProcessError:
+        print(f"{service.name}, {name}: the real failure gave no result", file=sys.stderr)
 
 
 def measure(playdead: str, service: Service, rounds: list[str], records: Path) -> None:
+    directory = records / service.name
+    directory.mkdir()
     with prepared(service, playdead) as example:
-        row = drills.measure_row(example, rounds, records)
-    results.save_row(row, records)
+        row = drills.measure_row(example, rounds, directory)
 
-    # Each round gets a new lab, so that no process, key or address of an earlier one is left.
-    for name, cell in row.items():
-        if can_confirm(name, cell):
-            arguments = [playdead, service.program, service.variant, name, str(records)]
-            subprocess.run([*in_lab(playdead), *python_module("etcd_services.real"), *arguments], check=True)
+    to_confirm = [name for name, cell in row.items() if can_confirm(name, cell, example)]
+    for name in to_confirm:
+        row[name].real = Run("untested", "no result")
+    results.save_row(row, directory)
+    for name in to_confirm:
+        run_real(playdead, service, name, directory)
+    print(f"{service.name}: done", file=sys.stderr)
 
 
 def main() -> None:
-    playdead, program, variant, rounds, directory = sys.argv[1:]
+    playdead, programs, rounds, jobs, directory = sys.argv[1:]
     records = Path(directory)
     exit_on_interrupt(records)
     try:
-        measure(playdead, Service(program, variant), rounds.split(","), records)
+        with ThreadPoolExecutor(int(jobs)) as pool:
+            selected = services(programs.split(","))
+            list(pool.map(lambda service: measure(playdead, service, rounds.split(","), records), selected))
     finally:
         give_to_owner(records)
 

@@ -6,8 +6,6 @@ from .catalog import CLUSTER_ROUNDS, MEMBER_ROUNDS, PROGRAMS, ROUNDS, Service, s
 from .real import COUNTERPARTS
 from .results import Cell, Results, Run
 
-REAL_OUTCOMES = {"failed": "fails too", "passed": "**passes**", "untested": "**untested**"}
-
 
 def row_title(service: Service) -> str:
     return f"{PROGRAMS[service.program].title}, {service.variant}"
@@ -15,7 +13,7 @@ def row_title(service: Service) -> str:
 
 def verdict_of(run: Run) -> Verdict:
     if run.result == "passed":
-        return Verdict(Result.PASSED, "{} s", run.seconds)
+        return Verdict(Result.PASSED, run.summary, run.seconds)
     return Verdict(Result.FAILED, "fails") if run.result == "failed" else UNTESTED
 
 
@@ -32,8 +30,9 @@ def rounds_table(results: Results, title: str, rounds: list[str]) -> list[str]:
 
 def describe_real(name: str, cell: Cell) -> str:
     if cell.real is None:
-        return "-"
-    return f"{COUNTERPARTS[name].title}: {REAL_OUTCOMES[cell.real.result]}"
+        return "None in the lab" if cell.count("failed") else "-"
+    outcome = "the same" if cell.is_confirmed else f"**{cell.real.summary or cell.real.result}**"
+    return f"{COUNTERPARTS[name].title}: {outcome}"
 
 
 def failures_table(results: Results) -> list[str]:

@@ -20,7 +20,7 @@ from typing import TextIO
 from etcd_tables.lab import ADDRESSES, BLACKHOLE, KILL, PAUSE, UNPLUG, Failure, Lab, endpoint_of, others
 
 from . import results
-from .catalog import Service
+from .catalog import CLUSTER_ROUNDS, Service
 from .example import Example, prepared
 from .results import Cell, Run
 
@@ -52,10 +52,12 @@ COUNTERPARTS = {
 }
 
 
-def can_confirm(name: str, cell: Cell) -> bool:
-    """--always compares the service with etcd, but a real outage cuts that check off too."""
-    summaries = [run.summary for run in cell.runs if run.result == "failed"]
-    return name in COUNTERPARTS and any(summary != "--always failed" for summary in summaries)
+def can_confirm(name: str, cell: Cell, example: Example) -> bool:
+    """A real outage of all members cuts --always off from etcd too, so only --when-alone can take its place."""
+    causes = {run.cause for run in cell.runs if run.cause}
+    if name in CLUSTER_ROUNDS and not example.when_alone:
+        causes.discard("check")
+    return name in COUNTERPARTS and bool(causes)
 
 
 class Trial:
@@ -107,13 +109,15 @@ class Trial:
         """Fails a request that takes the whole limit, or that fails after it."""
         limit = time.monotonic() + self.example.limit
         while time.monotonic() < limit + MARGIN:
+            if self.example.always and not self.passes(self.example.always):
+                return "--always failed"
             if not self.works() and time.monotonic() > limit:
                 return "did not work again in time"
         return None
 
     def problem_when_alone(self) -> str | None:
         time.sleep(self.example.limit)
-        script = self.example.check("--when-alone")
+        script = self.example.when_alone
         return "--when-alone failed" if script and not self.passes(script) else None
 
 
@@ -134,6 +138,8 @@ def run_turn(lab: Lab, trial: Trial, counterpart: Counterpart, node: str) -> str
 
     trial.members = others(node)
     counterpart.failure.begin(lab, node)
+    if counterpart.is_leader:
+        lab.wait_for_new_leader(node)
     problem = trial.failover_problem() if is_member else trial.problem_when_alone()
     counterpart.failure.end(lab, node)
     lab.wait_for_quorum()

@@ -6,6 +6,14 @@ from pathlib import Path
 
 from .catalog import PROGRAMS, Service, services
 
+# The other summaries all mean that the service did not work while a member was down.
+CAUSES = {
+    "exited": "exit",
+    "--always failed": "check",
+    "--when-alone failed": "check",
+    "did not recover in time": "recovery",
+}
+
 
 @dataclass(frozen=True)
 class Run:
@@ -13,9 +21,13 @@ class Run:
 
     # passed, failed or untested
     result: str
+    # For a round that has passed, this contains "{}" in place of `seconds`.
     summary: str = ""
-    # The failover, longest gap or recovery of a round that has passed.
     seconds: float | None = None
+
+    @property
+    def cause(self) -> str | None:
+        return CAUSES.get(self.summary, "failover") if self.result == "failed" else None
 
 
 @dataclass
@@ -28,11 +40,18 @@ class Cell:
         return sum(run.result == result for run in self.runs)
 
     @property
+    def is_confirmed(self) -> bool:
+        """Whether the real failure had the same effect as one of the drills."""
+        if self.real is None or self.real.cause is None:
+            return False
+        return any(run.cause == self.real.cause for run in self.runs)
+
+    @property
     def doubt(self) -> str | None:
-        """A round that varies cannot be contradicted by one real run."""
+        """One real run cannot contradict a round that sometimes passes."""
         if self.count("untested") == len(self.runs):
             return "untested"
-        if self.real and self.real.result != "failed" and self.count("passed") == 0:
+        if self.real and not self.is_confirmed and self.count("passed") == 0:
             return "not confirmed by the real failure"
         return None
 

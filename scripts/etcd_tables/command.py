@@ -71,7 +71,7 @@ def executable(text: str) -> str:
 
 
 def give_to_owner(records: Path) -> None:
-    """For what root has written there."""
+    """Gives the files that root has written to the directory's owner."""
     subprocess.run(["chown", "-hR", f"--reference={records}", records], check=True)
 
 

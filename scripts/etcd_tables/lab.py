@@ -6,6 +6,7 @@ import time
 import urllib.request
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from .prepare import ETCD, ROOT
@@ -52,6 +53,18 @@ def leader_id(member: str) -> int | None:
     return int(call(member, "maintenance/status", {}).get("leader", 0)) or None
 
 
+def knows_leader_among(member: str, candidates: list[str]) -> bool:
+    return leader_id(member) in [member_id(candidate) for candidate in candidates]
+
+
+def answers(member: str) -> bool:
+    try:
+        call(member, "maintenance/status", {}, timeout=1)
+    except OSError:
+        return False
+    return True
+
+
 @dataclass(frozen=True)
 class Lab:
     playdead: str
@@ -66,8 +79,13 @@ class Lab:
         return self.run("lab", "exec", node, "--", *command)
 
     def wait_for_quorum(self) -> None:
-        """Until every member has one."""
+        """Waits until every member has a quorum."""
         self.run("quorum", f"--wait={ELECTION_TIMEOUT}s")
+
+    def wait_for_new_leader(self, old: str) -> None:
+        for other in others(old):
+            if not wait_until(partial(knows_leader_among, other, others(old)), ELECTION_TIMEOUT):
+                raise RuntimeError(f"{other} has no leader besides {old}")
 
     def make_leader(self, member: str) -> None:
         self.wait_for_quorum()

@@ -8,21 +8,24 @@ from etcd_tables.markdown import replace_generated
 from etcd_tables.prepare import ROOT
 
 TRAEFIK = Service("traefik", "defaults")
-PASSED = Run("passed", seconds=2)
+PASSED = Run("passed", "{} s", 2)
 FAILED = Run("failed", "stuck on etcd1")
 UNTESTED = Run("untested", "drill itself was paused")
 
 
-def turn(result, kind="dead-host", **times):
-    return {"kind": kind, "result": result, "summary": f"it {result}", "longest_gap_ms": 9000, **times}
+def turn(result, kind="dead-host", **fields):
+    times = {"longest_gap_ms": 9000, "failover_ms": None}
+    members = {"members": ["etcd1"], "members_in_use": ["etcd1"]}
+    return {"kind": kind, "result": result, "summary": f"it {result}", **times, **members, **fields}
 
 
 @pytest.mark.parametrize(
     ("turns", "expected"),
     [
-        ([turn("passed", failover_ms=1000), turn("passed", failover_ms=3000)], Run("passed", seconds=3)),
-        ([turn("passed", failover_ms=None), turn("skipped")], Run("passed", seconds=9)),
-        ([turn("passed", "all-silent", recovery_ms=500)], Run("passed", seconds=0.5)),
+        ([turn("passed", failover_ms=1000), turn("passed", failover_ms=3000)], Run("passed", "{} s", 3)),
+        ([turn("passed"), turn("skipped")], Run("passed", "gap {} s", 9)),
+        ([turn("passed", "election", members=["etcd2"])], Run("passed", "gap {} s, on a follower", 9)),
+        ([turn("passed", "all-silent", recovery_ms=500)], Run("passed", "{} s", 0.5)),
         ([turn("passed"), turn("failed")], Run("failed", "it failed")),
         ([turn("passed"), turn("untested")], Run("untested", "it untested")),
         ([turn("skipped")], Run("untested", "drill did not run it")),
@@ -31,6 +34,16 @@ def turn(result, kind="dead-host", **times):
 )
 def test_a_round_passes_only_if_every_turn_does(turns, expected):
     assert drills.run_of(turns) == expected
+
+
+def test_late_damage_fails_the_round_that_caused_it():
+    turns = [turn("passed"), turn("failed", "election", summary="broke after dead-host")]
+    runs = drills.runs_of(turns, ["dead-host", "election"], exit_code=3)
+    assert [run.result for run in runs.values()] == ["failed", "untested"]
+
+
+def test_a_drill_that_did_not_finish_passes_nothing():
+    assert drills.runs_of([turn("passed")], ["dead-host"], exit_code=1)["dead-host"].result == "untested"
 
 
 def test_only_the_rounds_that_did_not_pass_run_three_times(monkeypatch, tmp_path):
@@ -47,6 +60,7 @@ def test_only_the_rounds_that_did_not_pass_run_three_times(monkeypatch, tmp_path
         (Cell([FAILED] * 3, FAILED), "**fails**", None),
         (Cell([FAILED] * 3), "**fails**", None),
         (Cell([FAILED] * 3, PASSED), "**fails**", "not confirmed by the real failure"),
+        (Cell([FAILED] * 3, Run("failed", "exited")), "**fails**", "not confirmed by the real failure"),
         (Cell([FAILED] * 3, UNTESTED), "**fails**", "not confirmed by the real failure"),
         (Cell([FAILED, PASSED, PASSED], PASSED), "**varies: fails (1 of 3); 2 s (2 of 3)**", None),
         (Cell([UNTESTED, PASSED, PASSED]), "**varies: untested (1 of 3); 2 s (2 of 3)**", None),
@@ -59,12 +73,13 @@ def test_a_cell_is_plain_only_if_it_passed(cell, text, doubt):
 
 
 def test_a_contradiction_is_shown():
-    text = page.render(Results(rows={TRAEFIK: {"dead-host": Cell([FAILED] * 3, PASSED)}}))
-    assert "| Traefik, defaults | dead-host | 3 of 3 | stuck on etcd1 | Link down: **passes** |" in text
+    text = page.render(Results(rows={TRAEFIK: {"dead-host": Cell([FAILED] * 3, Run("passed"))}}))
+    assert "| Traefik, defaults | dead-host | 3 of 3 | stuck on etcd1 | Link down: **passed** |" in text
 
 
 def test_only_complete_results_replace_the_tables(tmp_path):
-    rows = {service: {name: Cell([FAILED], FAILED) for name in ROUNDS} for service in catalog.services(list(PROGRAMS))}
+    rows = {service: {name: Cell([FAILED]) for name in ROUNDS} for service in catalog.services(list(PROGRAMS))}
+    rows[TRAEFIK]["dead-host"].real = FAILED
     results.save_versions({"traefik": "9.9"}, tmp_path)
     for service, row in rows.items():
         (tmp_path / service.name).mkdir()

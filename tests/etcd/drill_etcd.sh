@@ -48,9 +48,9 @@ test_one_command_runs_the_service_in_a_lab_as_the_caller_and_removes_the_lab() {
   sudoers 'ALL ALL=(ALL) NOPASSWD: ALL'
   # A nodes file that is only found does not name the cluster.
   echo 'nodes.a = { addresses = ["10.9.9.9"], check = "etcd" }' >playdead.toml
-  ends 0 as_tester sudo "$PLAYDEAD" drill --etcd --kinds dead-process --request ./works.sh --out record -- \
-    sh -c 'echo "$(id -u) $ETCD_ENDPOINTS $ETCDCTL_ENDPOINTS"; exec ./agent.py'
-  says 'the service' 'EACH SECOND' 'ok, failover after' 'drill: passed'
+  ends 0 as_tester sudo "$PLAYDEAD" drill --etcd --kinds dead-process --request ./works.sh --out record \
+    --when-alone false -- sh -c 'echo "$(id -u) $ETCD_ENDPOINTS $ETCDCTL_ENDPOINTS"; exec ./agent.py'
+  says 'the service' 'EACH SECOND' 'ok, failover after' 'drill: passed' '--when-alone does not run'
   endpoints=10.77.0.11:2379,10.77.0.12:2379,10.77.0.13:2379
   grep -rqF "$(as_tester id -u) $endpoints $endpoints" record
   grep -q 'name="2 dead-process"' record/junit.xml
@@ -244,7 +244,6 @@ test_bad_options_get_one_line() {
   refuses() { ends 2 playdead drill "${@:2}" && says "$1"; }
   refuses 'needs --etcd' db:1 --kinds no-quorum -- true
   refuses 'not a round of --etcd' --etcd --kinds slow -- true
-  refuses 'would never run' --etcd --kinds dead-host --when-alone true -- true
   refuses 'name the cluster' --etcd --scope pid:1 --request true
   refuses 'name the cluster' --etcd --netns n1 -- true
   refuses 'name the service' --etcd=etcd://10.0.0.1:2379 --request true

@@ -118,8 +118,17 @@ impl Drill {
     }
 
     pub(super) fn notes(&self) -> Vec<String> {
-        let text = "drill does not restart the service, so damage from one round can carry over to the next";
-        self.command.is_none().then(|| text.into()).into_iter().collect()
+        let mut notes = Vec::new();
+        if self.command.is_none() {
+            notes
+                .push("drill does not restart the service, so damage from one round can carry over to the next".into());
+        }
+        let has_when_alone = self.etcd.as_ref().is_some_and(|checks| checks.when_alone.is_some());
+        let mut plans = self.kinds().iter().filter_map(|kind| kind.etcd_plan());
+        if has_when_alone && !plans.any(|plan| plan.leaves_service_alone()) {
+            notes.push("--when-alone does not run; add all-refused or all-silent to --kinds".into());
+        }
+        notes
     }
 
     pub(super) fn peers(&self) -> String {
@@ -161,8 +170,8 @@ impl Drill {
         if self.service.as_ref().is_some_and(|service| service.every >= self.down) {
             return Err("--every must be shorter than --down, or the fault could fall between two requests".into());
         }
-        if let Some(checks) = &self.etcd {
-            return self.check_etcd_kinds(checks);
+        if self.etcd.is_some() {
+            return self.check_etcd_kinds();
         }
         if let Some(kind) = self.kinds.iter().find(|kind| kind.needs_etcd()) {
             return Err(format!("--kinds {} needs --etcd", kind.name()));
@@ -171,19 +180,10 @@ impl Drill {
         requests.try_for_each(|request| cluster.check_request(&request))
     }
 
-    fn check_etcd_kinds(&self, checks: &EtcdChecks) -> Result<(), String> {
-        let mut has_lonely_round = false;
-        for kind in self.kinds() {
-            let Some(plan) = kind.etcd_plan() else {
-                let known = DrillKind::ETCD.map(DrillKind::name).join(", ");
-                return Err(format!("{} is not a round of --etcd; rounds: {known}", kind.name()));
-            };
-            has_lonely_round |= plan.leaves_service_alone();
-        }
-        if checks.when_alone.is_some() && !has_lonely_round {
-            return Err("--when-alone would never run; add all-refused or all-silent to --kinds".into());
-        }
-        Ok(())
+    fn check_etcd_kinds(&self) -> Result<(), String> {
+        let Some(kind) = self.kinds().iter().find(|kind| kind.etcd_plan().is_none()) else { return Ok(()) };
+        let known = DrillKind::ETCD.map(DrillKind::name).join(", ");
+        Err(format!("{} is not a round of --etcd; rounds: {known}", kind.name()))
     }
 
     /// The round without a fault, and then one for each kind.

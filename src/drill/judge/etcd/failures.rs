@@ -14,7 +14,8 @@ use crate::inject::Flow;
 
 const STAY_UP: &str = "keep retrying instead of exiting, or use --allow-restart if a supervisor restarts the service";
 const OWN_CLOCK: &str = "time the lease locally; if it cannot be renewed, release its locks before it expires, and \
-                         acquire them again after reconnecting; if the lease is longer than the limit, increase --max-gap";
+                         acquire them again after reconnecting";
+const LONG_LEASE: &str = "if the lease is longer than the limit, increase --max-gap";
 const KEEP_WORKING: &str = "check what the service does after an error from etcd; an expired lease must be replaced, \
                             together with its locks and keys";
 const REQUIRE_LEADER: &str = "a member without a quorum still answers keepalives; require a leader (WithRequireLeader in Go, or \
@@ -39,8 +40,12 @@ impl<'a> Evidence<'a> {
         }
         let check = etcd.failed_check.as_ref()?;
         let reason = format!("{}, {} failed: {}", self.describe_time(check.at), check.option, check.message);
-        let hint = if etcd.plan.leaves_service_alone() { OWN_CLOCK } else { KEEP_WORKING };
-        Some(Problem::failed(format!("{} failed", check.option), vec![reason], hint))
+        let hint = match check.option {
+            "--when-alone" => format!("{OWN_CLOCK}; {LONG_LEASE}"),
+            _ if etcd.plan.leaves_service_alone() => OWN_CLOCK.into(),
+            _ => KEEP_WORKING.into(),
+        };
+        Some(Problem::failed(format!("{} failed", check.option), vec![reason], &hint))
     }
 
     fn describe_time(&self, at: Duration) -> String {

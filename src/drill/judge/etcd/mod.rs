@@ -83,7 +83,7 @@ struct Problem {
 }
 
 impl Problem {
-    fn failed(summary: impl Into<String>, reasons: Vec<String>, hint: &'static str) -> Self {
+    fn failed(summary: impl Into<String>, reasons: Vec<String>, hint: &str) -> Self {
         Self {
             result: RoundResult::Failed,
             summary: summary.into(),

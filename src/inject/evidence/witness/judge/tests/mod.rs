@@ -216,6 +216,11 @@ fn a_connection_that_was_closed_before_the_fault_is_no_hit() {
         ),
         ("the client's socket was gone", without_socket(Kind::DeadHost), NONE),
         ("the same, under dead-process", without_socket(DEAD_PROCESS), NONE),
+        (
+            "the same, with a listing from before the commit",
+            without_socket(DEAD_PROCESS).with(|case| case.start.stale_senders = Some([].into())),
+            NONE,
+        ),
         ("the same, under unreachable", without_socket(Kind::Unreachable(Code::Host)), NONE),
         ("the same, in a linked namespace", linked().throughout(server()).data(FROM_SERVER), NONE),
         ("the same, in a partition", changed(|case| case.fault.direction = Direction::From), NONE),

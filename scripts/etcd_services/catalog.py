@@ -28,7 +28,7 @@ PROGRAMS = {
     "patroni": Program("Patroni", "`loop_wait: 5` and `retry_timeout: 5`"),
     "etcdctl-lock": Program(
         "etcdctl lock",
-        "`--ttl 20 --keepalive-timeout 2s`, and a script that starts the job 3 s after it has the lock, and stops it "
+        "`--ttl 15 --keepalive-timeout 1s`, and a script that starts the job 3 s after it has the lock, and stops it "
         "when etcdctl exits",
     ),
     "traefik": Program(

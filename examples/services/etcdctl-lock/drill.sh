@@ -1,4 +1,4 @@
 #!/bin/sh
-# The limit exceeds the TTL of the lock. The job does not use etcd, so works.sh checks the lock instead.
-exec playdead drill --etcd --request ./works.sh --every 1s --always ./always.sh --when-alone ./when-alone.sh \
-  --max-gap 22s --allow-offline "$@" -- ./start.sh
+# --max-gap must exceed the TTL of the lock. After a restart of etcd, an old lock can last for another TTL.
+exec playdead drill --etcd --request ./works.sh --always ./always.sh --when-alone ./when-alone.sh \
+  --max-gap 18s --recover-within 35s "$@" -- ./start.sh

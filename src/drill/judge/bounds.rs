@@ -27,7 +27,11 @@ impl Evidence<'_> {
         if !do_cases_agree || self.may_have_missed_connection() {
             return undecided(with_times_of(&worst, best), self.trace);
         }
-        if best.result == RoundResult::Passed { with_times_of(&worst, best) } else { best }
+        if best.result != RoundResult::Passed {
+            return best;
+        }
+        // The summary of a round of `--etcd` has a time too.
+        RoundReport { etcd: worst.etcd.clone(), ..with_times_of(&worst, best) }
     }
 
     /// When the fault took effect. A pause may have delayed the timestamp of the commit.

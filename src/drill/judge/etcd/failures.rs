@@ -12,6 +12,9 @@ use crate::drill::spec::{Action, Demand};
 use crate::fault::time::text;
 use crate::inject::Flow;
 
+/// Shorter gaps between successes also occur on a busy machine.
+const LONG_WAIT: Duration = Duration::from_secs(4);
+
 const STAY_UP: &str = "keep retrying instead of exiting, or use --allow-restart if a supervisor restarts the service";
 const OWN_CLOCK: &str = "time the lease locally; if it cannot be renewed, release its locks before it expires, and \
                          acquire them again after reconnecting";
@@ -79,7 +82,8 @@ impl<'a> Evidence<'a> {
         let overdue = self.limits_during_fault().overdue(&self.stalls_during_fault());
         let gap = self.excessive_gap();
         let late_error = self.late_error(etcd);
-        if overdue.is_empty() && gap.is_none() && late_error.is_none() {
+        let repeated_waits = self.repeated_waits(etcd);
+        if overdue.is_empty() && gap.is_none() && late_error.is_none() && repeated_waits.is_none() {
             return None;
         }
 
@@ -90,6 +94,8 @@ impl<'a> Evidence<'a> {
         let victims = etcd.victims();
         let summary = if keeps_failing {
             "errors kept returning".into()
+        } else if repeated_waits.is_some() {
+            "long waits kept returning".into()
         } else if !has_left && etcd.is_victim_in_use() {
             format!("never left {victims}")
         } else if is_stuck {
@@ -105,14 +111,14 @@ impl<'a> Evidence<'a> {
             REQUIRE_LEADER
         } else if is_stuck {
             TIME_OUT
-        } else if keeps_failing {
+        } else if keeps_failing || repeated_waits.is_some() {
             AVOID_MEMBER
         } else if !has_tried_others {
             ALL_MEMBERS
         } else {
             SHORTER_WAITS
         };
-        let reasons = gap.into_iter().chain(late_error).chain(describe(&stalls)).collect();
+        let reasons = gap.into_iter().chain(late_error).chain(repeated_waits).chain(describe(&stalls)).collect();
         Some(Problem::failed(summary, reasons, hint))
     }
 
@@ -126,6 +132,38 @@ impl<'a> Evidence<'a> {
         let after = self.since_injection(last);
         let (_, message) = self.trace.first_error(last)?;
         (after > limit).then(|| format!("still had an error after {} (--max-gap {limit:?}): {message}", text(after)))
+    }
+
+    /// A request that waits for the failed member and then succeeds on another one has no error, and may meet the limit.
+    /// One such wait is a failover. A service that keeps waiting has not left the member.
+    fn repeated_waits(&self, etcd: &EtcdHistory) -> Option<String> {
+        if etcd.plan.demand != Demand::Failover {
+            return None;
+        }
+        let limit = self.limits.gap?;
+        let long = LONG_WAIT.max(self.pace.stall() * 2);
+        let during_fault = self.fault.injected..self.fault.ended();
+
+        let mut ends = Vec::new();
+        let mut start = during_fault.start;
+        for end in self.trace.successes().filter(|at| during_fault.contains(at)).chain([during_fault.end]) {
+            if self.trace.elapsed(start, end, self.assume) > long {
+                ends.push(end);
+            }
+            start = end;
+        }
+
+        let [_, .., last] = ends[..] else { return None };
+        let after = self.since_injection(last);
+        if after <= limit {
+            return None;
+        }
+        let count = ends.len();
+        Some(format!(
+            "waited {count} times for over {}, and still after {} (--max-gap {limit:?})",
+            text(long),
+            text(after)
+        ))
     }
 
     pub(super) fn failed_recovery(&self, measured: &Measured, findings: &Findings) -> Option<Problem> {

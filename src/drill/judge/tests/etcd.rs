@@ -74,8 +74,10 @@ fn a_service_must_work_again_while_its_member_is_down() {
         let stuck_watch = steadily(HTTP2_EVENT);
         check(vec![
             ("fails over", service(kind).error(2500).ok(3000..END), Passed, "failover after 1.0 s"),
-            ("stays slow", service(kind).ok(2100..4000).ok(8000..END), Passed, "longest gap 4."),
+            ("one late wait", service(kind).ok(2100..4000).ok(8500..END), Passed, "longest gap 4."),
+            ("keeps waiting", service(kind).ok(6500..7000).ok(11_500..END), Failed, "long waits kept returning"),
             ("slow at the end", healed(service(kind).ok(2100..9000)), Passed, "longest gap 3."),
+            ("a pause is not deducted", service(kind).pause(2200..3200).ok(4000..END), Passed, "failover after 2.0 s"),
             ("pinned", healed(service(kind).errors(2500..12_000)), Failed, "never left etcd1"),
             ("hangs", healed(service(kind)), Failed, "never left etcd1"),
             ("too slow", service(kind).ok(7500..END), Failed, "did not work again in time"),

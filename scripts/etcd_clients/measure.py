@@ -3,10 +3,12 @@
 python3 -m etcd_clients.measure PLAYDEAD RECORDS RUN drill|real LIBRARIES OPERATIONS
 """
 
+import os
+import signal
 import sys
 from pathlib import Path
 
-from etcd_tables.command import exit_on_interrupt, give_to_owner
+from etcd_tables.command import INTERRUPTED, give_to_owner
 from etcd_tables.lab import Lab
 
 from . import catalog, drills, idle, results, sequence, together
@@ -30,6 +32,18 @@ def measure(playdead: str, records: Path, run: str, is_real: bool, libraries: li
         observed.rounds += drills.drill_all(playdead, programs, directory)
     observed.counts += sequence.count_all(playdead, programs, writer, directory / "flap", is_real)
     results.save(observed, records)
+
+
+def exit_on_interrupt(records: Path) -> None:
+    """Exits without waiting for the threads, which would start more drills. Removing the lab ends the programs."""
+
+    def abandon(_signal: int, _frame: object) -> None:
+        try:
+            give_to_owner(records)
+        finally:
+            os._exit(INTERRUPTED)
+
+    signal.signal(signal.SIGINT, abandon)
 
 
 def main() -> None:

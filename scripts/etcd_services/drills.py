@@ -5,6 +5,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+from etcd_tables.command import INTERRUPTED
+
 from .catalog import CLUSTER_ROUNDS, MAX_RUNS
 from .example import Example
 from .results import Cell, Row, Run
@@ -13,13 +15,10 @@ LATE_DAMAGE = "broke after "
 
 
 def run_of_pass(turn: Any) -> Run:
-    """Has the same time as the turn's summary."""
     if turn["kind"] in CLUSTER_ROUNDS:
         return Run("passed", "{} s", turn["recovery_ms"] / 1000)
-    if turn["failover_ms"] is not None:
-        return Run("passed", "{} s", turn["failover_ms"] / 1000)
     is_on_follower = turn["kind"] == "election" and turn["members"][0] not in turn["members_in_use"]
-    return Run("passed", "gap {} s, on a follower" if is_on_follower else "gap {} s", turn["longest_gap_ms"] / 1000)
+    return Run("passed", "{} s, on a follower" if is_on_follower else "{} s", turn["longest_gap_ms"] / 1000)
 
 
 def run_of(turns: list[Any]) -> Run:
@@ -61,6 +60,8 @@ def drill(example: Example, rounds: list[str], record: Path) -> dict[str, Run]:
         finished = subprocess.run(
             command, cwd=example.directory, env=example.environment, stdout=log, stderr=log, check=False
         )
+    if finished.returncode == INTERRUPTED:
+        raise KeyboardInterrupt
     return runs_of(read_turns(record), rounds, finished.returncode)
 
 

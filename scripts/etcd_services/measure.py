@@ -8,7 +8,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from etcd_tables.command import exit_on_interrupt, give_to_owner
+from etcd_tables.command import INTERRUPTED, give_to_owner
 from etcd_tables.lab import in_lab
 from etcd_tables.prepare import python_module, run_isolated
 
@@ -24,7 +24,9 @@ def run_real(playdead: str, service: Service, name: str, directory: Path) -> Non
     arguments = [playdead, service.program, service.variant, name, str(directory)]
     try:
         run_isolated(*in_lab(playdead), *python_module("etcd_services.real"), *arguments)
-    except subprocess.CalledProcessError:
+    except subprocess.CalledProcessError as error:
+        if error.returncode == INTERRUPTED:
+            raise KeyboardInterrupt from error
         print(f"{service.name}, {name}: the real failure gave no result", file=sys.stderr)
 
 
@@ -46,11 +48,12 @@ def measure(playdead: str, service: Service, rounds: list[str], records: Path) -
 def main() -> None:
     playdead, programs, rounds, jobs, directory = sys.argv[1:]
     records = Path(directory)
-    exit_on_interrupt(records)
     try:
         with ThreadPoolExecutor(int(jobs)) as pool:
             selected = services(programs.split(","))
             list(pool.map(lambda service: measure(playdead, service, rounds.split(","), records), selected))
+    except KeyboardInterrupt:
+        sys.exit(INTERRUPTED)
     finally:
         give_to_owner(records)
 

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TextIO
 
+from etcd_tables.command import INTERRUPTED
 from etcd_tables.lab import ADDRESSES, BLACKHOLE, KILL, PAUSE, UNPLUG, Failure, Lab, endpoint_of, others
 
 from . import results
@@ -182,4 +183,7 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main()
+    except KeyboardInterrupt:
+        sys.exit(INTERRUPTED)

@@ -2,7 +2,6 @@
 
 import argparse
 import os
-import signal
 import subprocess
 import sys
 import tempfile
@@ -11,6 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NoReturn
 
+INTERRUPTED = 130
 FILTER_HELP = "test only this %(dest)s; can be repeated [possible values: %(choices)s]"
 
 
@@ -54,7 +54,7 @@ class Command(argparse.ArgumentParser):
         except (OSError, ValueError) as error:
             self.say(str(error))
         except KeyboardInterrupt:
-            sys.exit(130)
+            sys.exit(INTERRUPTED)
         sys.exit(1)
 
 
@@ -73,15 +73,3 @@ def executable(text: str) -> str:
 def give_to_owner(records: Path) -> None:
     """Gives the files that root has written to the directory's owner."""
     subprocess.run(["chown", "-hR", f"--reference={records}", records], check=True)
-
-
-def exit_on_interrupt(records: Path) -> None:
-    """Exits without waiting for the threads, which would start more drills. Removing the lab ends the programs."""
-
-    def abandon(_signal: int, _frame: object) -> None:
-        try:
-            give_to_owner(records)
-        finally:
-            os._exit(130)
-
-    signal.signal(signal.SIGINT, abandon)

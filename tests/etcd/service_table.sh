@@ -40,7 +40,7 @@ test_bad_input_gets_one_line_and_exit_code_2() {
 test_a_job_outlives_its_lock_in_a_drill_and_under_the_real_failure() {
   ln -s "$REPOSITORY/target/tools/etcd-trixie" target/tools
   ends 0 etcd_services --playdead "$PLAYDEAD" --program etcdctl-lock --round dead-process --round all-silent
-  passed='(gap )?[0-9.]+ s \|$'
+  passed='[0-9.]+ s \|$'
   grep -E "^\| etcdctl lock, defaults \| $passed" <<<"$said"
   [ "$(grep -cE "^\| etcdctl lock, fixed \| $passed" <<<"$said")" = 2 ]
   says '| etcdctl lock, defaults | **fails** |' '| etcd | 3.5.'

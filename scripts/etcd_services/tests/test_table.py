@@ -14,17 +14,16 @@ UNTESTED = Run("untested", "drill itself was paused")
 
 
 def turn(result, kind="dead-host", **fields):
-    times = {"longest_gap_ms": 9000, "failover_ms": None}
     members = {"members": ["etcd1"], "members_in_use": ["etcd1"]}
-    return {"kind": kind, "result": result, "summary": f"it {result}", **times, **members, **fields}
+    return {"kind": kind, "result": result, "summary": f"it {result}", "longest_gap_ms": 9000, **members, **fields}
 
 
 @pytest.mark.parametrize(
     ("turns", "expected"),
     [
-        ([turn("passed", failover_ms=1000), turn("passed", failover_ms=3000)], Run("passed", "{} s", 3)),
-        ([turn("passed"), turn("skipped")], Run("passed", "gap {} s", 9)),
-        ([turn("passed", "election", members=["etcd2"])], Run("passed", "gap {} s, on a follower", 9)),
+        ([turn("passed", longest_gap_ms=1000), turn("passed", longest_gap_ms=3000)], Run("passed", "{} s", 3)),
+        ([turn("passed"), turn("skipped")], Run("passed", "{} s", 9)),
+        ([turn("passed", "election", members=["etcd2"])], Run("passed", "{} s, on a follower", 9)),
         ([turn("passed", "all-silent", recovery_ms=500)], Run("passed", "{} s", 0.5)),
         ([turn("passed"), turn("failed")], Run("failed", "it failed")),
         ([turn("passed"), turn("untested")], Run("untested", "it untested")),

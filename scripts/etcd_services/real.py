@@ -6,6 +6,7 @@ This judge sees only the service's checks and its exit. It does not know which m
 fails in turn.
 """
 
+import math
 import os
 import signal
 import subprocess
@@ -30,6 +31,8 @@ STOP_TIMEOUT = 10
 # The failure lasts this much longer than the limit. Every third request of a client may go to the failed member.
 MARGIN = 15
 CHECK_INTERVAL = 0.5
+LONG_WAIT = 4
+USUAL_REQUESTS = 3
 
 
 @dataclass(frozen=True)
@@ -69,6 +72,7 @@ class Trial:
         self.work = work
         self.log = log
         self.members = list(ADDRESSES)
+        self.usual_duration = 0.0
         self.service = self.start("./start.sh")
 
     def start(self, script: str) -> subprocess.Popen[bytes]:
@@ -106,14 +110,23 @@ class Trial:
                 return True
         return False
 
+    def time_request(self) -> float:
+        """A request that fails takes for ever."""
+        start = time.monotonic()
+        return time.monotonic() - start if self.works() else math.inf
+
     def failover_problem(self) -> str | None:
-        """Fails a request that takes the whole limit, or that fails after it."""
+        """Like drill, this allows errors until the limit, and one long wait after it."""
         limit = time.monotonic() + self.example.limit
+        long_waits = 0
         while time.monotonic() < limit + MARGIN:
             if self.example.always and not self.passes(self.example.always):
                 return "--always failed"
-            if not self.works() and time.monotonic() > limit:
-                return "did not work again in time"
+            duration = self.time_request()
+            if duration > max(LONG_WAIT, 3 * self.usual_duration):
+                long_waits += 1
+                if time.monotonic() > limit and (duration == math.inf or long_waits > 1):
+                    return "did not work again in time"
         return None
 
     def problem_when_alone(self) -> str | None:
@@ -156,6 +169,10 @@ def run_turn(lab: Lab, trial: Trial, counterpart: Counterpart, node: str) -> str
 def run_turns(lab: Lab, trial: Trial, counterpart: Counterpart) -> Run:
     if not trial.works_within(START_TIMEOUT):
         return Run("untested", "the service did not start")
+    trial.usual_duration = max(trial.time_request() for _ in range(USUAL_REQUESTS))
+    if trial.usual_duration == math.inf:
+        return Run("untested", "the service had an error before the failure")
+
     for node in [counterpart.node] if counterpart.node else ADDRESSES:
         if problem := run_turn(lab, trial, counterpart, node):
             return Run("failed", problem)

@@ -18,8 +18,9 @@ Runs `playdead drill --etcd` on the programs in examples/services, and prints
 the results as tables. Without --program or --round, it also replaces the
 tables in docs/etcd-services.md.
 
-A round that does not pass runs three times, and then once under the real
-failure. Installs what is missing, builds playdead, and calls sudo when needed."""
+A round that does not pass runs three times, and then up to three times
+under the real failure. Installs what is missing, builds playdead, and calls
+sudo when needed."""
 EXIT_CODES = """\
 exit codes:
   0  every round has a verdict, even if programs failed

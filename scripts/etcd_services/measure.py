@@ -13,7 +13,7 @@ from etcd_tables.lab import in_lab
 from etcd_tables.prepare import python_module, run_isolated
 
 from . import drills, results
-from .catalog import Service, services
+from .catalog import MAX_RUNS, Service, services
 from .example import prepared
 from .real import can_confirm
 from .results import Run
@@ -30,6 +30,14 @@ def run_real(playdead: str, service: Service, name: str, directory: Path) -> Non
         print(f"{service.name}, {name}: the real failure gave no result", file=sys.stderr)
 
 
+def confirm(playdead: str, service: Service, name: str, directory: Path) -> None:
+    """A failure can depend on the member that a request happens to reach."""
+    for _ in range(MAX_RUNS):
+        run_real(playdead, service, name, directory)
+        if results.load_row(directory)[name].is_confirmed:
+            return
+
+
 def measure(playdead: str, service: Service, rounds: list[str], records: Path) -> None:
     directory = records / service.name
     directory.mkdir()
@@ -41,7 +49,7 @@ def measure(playdead: str, service: Service, rounds: list[str], records: Path) -
         row[name].real = Run("untested", "no result")
     results.save_row(row, directory)
     for name in to_confirm:
-        run_real(playdead, service, name, directory)
+        confirm(playdead, service, name, directory)
     print(f"{service.name}: done", file=sys.stderr)
 
 

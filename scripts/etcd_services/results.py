@@ -48,7 +48,7 @@ class Cell:
 
     @property
     def doubt(self) -> str | None:
-        """One real run cannot contradict a round that sometimes passes."""
+        """A real failure that passes does not contradict a round that sometimes passes too."""
         if self.count("untested") == len(self.runs):
             return "untested"
         if self.real and not self.is_confirmed and self.count("passed") == 0:

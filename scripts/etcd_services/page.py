@@ -29,10 +29,14 @@ def rounds_table(results: Results, title: str, rounds: list[str]) -> list[str]:
 
 
 def describe_real(name: str, cell: Cell) -> str:
+    if name == "all-restart":
+        return "The round itself"
     if cell.real is None:
         return "None in the lab" if cell.count("failed") else "-"
-    outcome = "the same" if cell.is_confirmed else f"**{cell.real.summary or cell.real.result}**"
-    return f"{COUNTERPARTS[name].title}: {outcome}"
+
+    outcome = "the same" if cell.has_same_real_cause else cell.real.summary or cell.real.result
+    text = f"{COUNTERPARTS[name].title}: {outcome}"
+    return text if cell.is_confirmed else f"**{text}**"
 
 
 def failures_table(results: Results) -> list[str]:

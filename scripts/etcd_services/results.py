@@ -40,11 +40,14 @@ class Cell:
         return sum(run.result == result for run in self.runs)
 
     @property
+    def has_same_real_cause(self) -> bool:
+        return self.real is not None and any(run.cause and run.cause == self.real.cause for run in self.runs)
+
+    @property
     def is_confirmed(self) -> bool:
-        """Whether the real failure had the same effect as one of the drills."""
-        if self.real is None or self.real.cause is None:
-            return False
-        return any(run.cause == self.real.cause for run in self.runs)
+        """A real run ends at a failed check, before it could show that the service does not fail over."""
+        is_cut_short = self.real is not None and self.real.cause == "check"
+        return self.has_same_real_cause or (is_cut_short and any(run.cause == "failover" for run in self.runs))
 
     @property
     def doubt(self) -> str | None:

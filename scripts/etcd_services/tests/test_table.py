@@ -58,6 +58,8 @@ def test_only_the_rounds_that_did_not_pass_run_three_times(monkeypatch, tmp_path
         (Cell([PASSED]), "2 s", None),
         (Cell([FAILED] * 3, FAILED), "**fails**", None),
         (Cell([FAILED] * 3), "**fails**", None),
+        (Cell([FAILED] * 3, Run("failed", "--always failed")), "**fails**", None),
+        (Cell([Run("failed", "--always failed")] * 3, FAILED), "**fails**", "not confirmed by the real failure"),
         (Cell([FAILED] * 3, PASSED), "**fails**", "not confirmed by the real failure"),
         (Cell([FAILED] * 3, Run("failed", "exited")), "**fails**", "not confirmed by the real failure"),
         (Cell([FAILED] * 3, UNTESTED), "**fails**", "not confirmed by the real failure"),
@@ -73,7 +75,7 @@ def test_a_cell_is_plain_only_if_it_passed(cell, text, doubt):
 
 def test_a_contradiction_is_shown():
     text = page.render(Results(rows={TRAEFIK: {"dead-host": Cell([FAILED] * 3, Run("passed"))}}))
-    assert "| Traefik, defaults | dead-host | 3 of 3 | stuck on etcd1 | Link down: **passed** |" in text
+    assert "| Traefik, defaults | dead-host | 3 of 3 | stuck on etcd1 | **Link down: passed** |" in text
 
 
 def test_only_complete_results_replace_the_tables(tmp_path):

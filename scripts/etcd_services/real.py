@@ -33,6 +33,7 @@ MARGIN = 15
 CHECK_INTERVAL = 0.5
 LONG_WAIT = 4
 USUAL_REQUESTS = 3
+RECOVERY_REQUESTS = 5
 
 
 @dataclass(frozen=True)
@@ -115,6 +116,18 @@ class Trial:
         start = time.monotonic()
         return time.monotonic() - start if self.works() else math.inf
 
+    @property
+    def long_wait(self) -> float:
+        return max(LONG_WAIT, 3 * self.usual_duration)
+
+    def recovers(self) -> bool:
+        """Whether a series of requests without an error or a long wait begins within the limit."""
+        limit = time.monotonic() + self.example.limit
+        while time.monotonic() < limit:
+            if all(self.time_request() <= self.long_wait for _ in range(RECOVERY_REQUESTS)):
+                return True
+        return False
+
     def failover_problem(self) -> str | None:
         """Like drill, this allows errors until the limit, and one long wait after it."""
         limit = time.monotonic() + self.example.limit
@@ -123,7 +136,7 @@ class Trial:
             if self.example.always and not self.passes(self.example.always):
                 return "--always failed"
             duration = self.time_request()
-            if duration > max(LONG_WAIT, 3 * self.usual_duration):
+            if duration > self.long_wait:
                 long_waits += 1
                 if time.monotonic() > limit and (duration == math.inf or long_waits > 1):
                     return "did not work again in time"
@@ -156,12 +169,9 @@ def run_turn(lab: Lab, trial: Trial, counterpart: Counterpart, node: str) -> str
         lab.wait_for_new_leader(node)
     problem = trial.failover_problem() if is_member else trial.problem_when_alone()
     counterpart.failure.end(lab, node)
-    lab.wait_for_quorum()
-    trial.members = list(ADDRESSES)
-
     if trial.service.poll() is not None:
         return "exited"
-    if problem is None and not trial.works_within(trial.example.limit):
+    if problem is None and not trial.recovers():
         return "did not recover in time"
     return problem
 

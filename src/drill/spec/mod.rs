@@ -125,7 +125,7 @@ impl Drill {
         }
         let has_when_alone = self.etcd.as_ref().is_some_and(|checks| checks.when_alone.is_some());
         let mut plans = self.kinds().iter().filter_map(|kind| kind.etcd_plan());
-        if has_when_alone && !plans.any(|plan| plan.leaves_service_alone()) {
+        if has_when_alone && !plans.any(EtcdPlan::leaves_service_alone) {
             notes.push("--when-alone does not run; add all-refused or all-silent to --kinds".into());
         }
         notes

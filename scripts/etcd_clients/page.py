@@ -122,7 +122,7 @@ def versions_table(results: Results) -> str:
 
 def render_drills(results: Results) -> str:
     limits = f"""Each program gets three endpoints, and a member that it uses fails for {catalog.DOWN} s. It passes if
-        it works through another member, without further errors, within {catalog.FAILOVER_LIMIT} s. Under `forgotten`,
+        it works through another member, without further errors or long waits, within {catalog.FAILOVER_LIMIT} s. Under `forgotten`,
         a new connection to the same member also counts. The limit is the lease's TTL, and leaves room for Go's
         minimum keepalive of 10 s and for etcd's minimum ping interval of 5 s. Under `no-quorum`, the member is
         partitioned from the other members. Under `election`, it is the leader, and a dead host for everyone. The

@@ -10,6 +10,8 @@ from .results import Count, Idle, Round, Timeline
 
 # The end of the failure's first half. An error that first appears later only reports that a lease has run out.
 FIRST_HALF = DOWN / 2
+LONG_WAIT = 4
+LONGEST_RENEWAL_INTERVAL = 5
 
 
 @dataclass(frozen=True)
@@ -24,9 +26,15 @@ class Gap:
         return self.end - self.start
 
 
-def longest_gap(timeline: Timeline) -> Gap:
-    gaps = [Gap(start, end) for start, end in pairwise([*timeline.successes, timeline.end])]
-    return max(gaps, key=lambda gap: gap.length)
+def gaps_of(timeline: Timeline) -> list[Gap]:
+    return [Gap(start, end) for start, end in pairwise([*timeline.successes, timeline.end])]
+
+
+def keeps_waiting(timeline: Timeline, operation: str) -> bool:
+    """One long wait is a failover. A member without a quorum holds each call for 7 s, which is within the limit."""
+    long = LONG_WAIT + (LONGEST_RENEWAL_INTERVAL if operation == "lease" else 0)
+    waits = [gap for gap in gaps_of(timeline) if gap.length > long and gap.start < DOWN]
+    return len(waits) > 1 and waits[-1].end > FAILOVER_LIMIT
 
 
 def describe_outage(timeline: Timeline, gap: Gap) -> str:
@@ -51,7 +59,7 @@ def judge_round(measured: Round) -> Verdict:
     if timeline is None or not timeline.successes or timeline.successes[0] > 0:
         return UNTESTED
 
-    gap = longest_gap(timeline)
+    gap = max(gaps_of(timeline), key=lambda gap: gap.length)
     if gap.length > FAILOVER_LIMIT and gap.end < DOWN:
         return Verdict(Result.FAILED, "fails over too late, in {} s", gap.length)
     if gap.length > FAILOVER_LIMIT or timeline.has_lost_lease:
@@ -62,6 +70,8 @@ def judge_round(measured: Round) -> Verdict:
     time = max([gap.length, *errors])
     if time > FAILOVER_LIMIT:
         return Verdict(Result.FAILED, "some calls keep failing")
+    if keeps_waiting(timeline, measured.program.operation):
+        return Verdict(Result.FAILED, "some calls keep waiting")
     if measured.has_stuck_connection:
         return Verdict(Result.FAILED, "fails over in {} s, but a connection stays stuck", time)
     if measured.objections:

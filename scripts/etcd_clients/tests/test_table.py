@@ -38,6 +38,8 @@ UNTESTED = Round(WATCH, "dead-host", objections=["drill itself was paused"])
         (observed(seconds(1, 35), errors=[2, 11]), "fails over in 11 s"),
         (observed(seconds(1, 35), errors=[2, 11, 17]), "**some calls keep failing**"),
         (observed(seconds(21, 35), errors=seconds(1, 19)), "**errors, stays pinned**"),
+        (observed([7, 8, 15, 16, *seconds(21, 35)]), "**some calls keep waiting**"),
+        (observed([5, *seconds(10, 35)]), "fails over in 5 s"),
         (HANG, "**hangs**"),
         (observed(seconds(21, 35), errors=[8]), "**error, then hangs**"),
         (observed([0.5]), "**hangs, never recovers**"),

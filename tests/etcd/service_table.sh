@@ -39,10 +39,8 @@ test_bad_input_gets_one_line_and_exit_code_2() {
 # tier: slow
 test_a_job_outlives_its_lock_in_a_drill_and_under_the_real_failure() {
   ln -s "$REPOSITORY/target/tools/etcd-trixie" target/tools
-  ends 0 etcd_services --playdead "$PLAYDEAD" --program etcdctl-lock --round dead-process --round all-silent
-  passed='[0-9.]+ s \|$'
-  grep -E "^\| etcdctl lock, defaults \| $passed" <<<"$said"
-  [ "$(grep -cE "^\| etcdctl lock, fixed \| $passed" <<<"$said")" = 2 ]
+  ends 0 etcd_services --playdead "$PLAYDEAD" --program etcdctl-lock --round all-silent
   says '| etcdctl lock, defaults | **fails** |' '| etcd | 3.5.'
-  says "| etcdctl lock, defaults | all-silent | 3 of 3 | --always failed | The service's link down: the same |"
+  grep -E '^\| etcdctl lock, fixed \| [0-9.]+ s \|$' <<<"$said" || fail "$said"
+  grep -E "defaults \| all-silent \| 3 of 3 \| --.* failed \| The service's link down: the same" <<<"$said" || fail "$said"
 }

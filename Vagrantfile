@@ -2,7 +2,7 @@
 # agent tests every fault kind against the members. Set the member count and VM size in the environment:
 #   PLAYDEAD_ETCD=3 PLAYDEAD_MEMORY=512 PLAYDEAD_CPUS=1 vagrant up
 # Run scripts/package or cargo build --release first, unless the box has a Rust toolchain.
-# scripts/vagrant-test starts the VMs, runs the tests and destroys the VMs. See docs/vagrant.md.
+# scripts/vagrant-test starts the VMs, runs the tests and destroys the VMs. See docs/do/vagrant.md.
 #
 # PLAYDEAD_BOX names another box, and PLAYDEAD_BOX_URL is the URL or path from which Vagrant adds it.
 # scripts/vagrant-box builds a libvirt box without a box registry.

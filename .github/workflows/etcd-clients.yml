@@ -1,4 +1,4 @@
-# Measures the tables of docs/etcd-clients.md and docs/etcd-services.md on fresh runners.
+# Measures the tables of docs/evidence/etcd-clients.md and docs/evidence/etcd-services.md on fresh runners.
 name: etcd-clients
 on:
   schedule:
@@ -27,7 +27,7 @@ jobs:
         with:
           name: etcd-clients
           path: |
-            docs/etcd-clients.md
+            docs/evidence/etcd-clients.md
             target/etcd-clients/records/
   services:
     runs-on: ubuntu-24.04
@@ -42,5 +42,5 @@ jobs:
         with:
           name: etcd-services
           path: |
-            docs/etcd-services.md
+            docs/evidence/etcd-services.md
             target/etcd-services/records/

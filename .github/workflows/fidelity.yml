@@ -24,5 +24,5 @@ jobs:
             target/fidelity/
             target/fidelity-fallback/
             target/fidelity-survivors/
-            docs/fidelity.svg
-            docs/fidelity-fallback.svg
+            docs/evidence/fidelity.svg
+            docs/evidence/fidelity-fallback.svg

@@ -1,4 +1,4 @@
-//! The table of docs/bench.md.
+//! The table of docs/evidence/bench.md.
 
 use std::fmt::Write;
 

@@ -12,7 +12,7 @@ const requireHitsField = "require-hits"
 // the test only logs a warning. Outside tests, it makes Fault.Heal or Session.Close return the error.
 func RequireHits() Option { return Field(requireHitsField, true) }
 
-// outcome is the session's verdict on a fault. See docs/session.md.
+// outcome is the session's verdict on a fault. See docs/look-up/session.md.
 type outcome struct {
 	Name    string
 	Active  bool

@@ -13,11 +13,11 @@ from . import page, results
 from .catalog import INSTALLED, LIBRARIES, OPERATIONS
 from .verdict import judge_count, judge_idle, judge_round
 
-PAGE = ROOT / "docs/etcd-clients.md"
+PAGE = ROOT / "docs/evidence/etcd-clients.md"
 DESCRIPTION = """\
 Measures what the client libraries in examples/etcd do when an etcd member
 fails, and prints the results as tables. Without --library or --operation, it
-also replaces the tables in docs/etcd-clients.md.
+also replaces the tables in docs/evidence/etcd-clients.md.
 
 Installs what is missing, builds playdead, and calls sudo when needed. Each run
 starts a new lab in private namespaces."""

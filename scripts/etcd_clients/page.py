@@ -1,4 +1,4 @@
-"""Renders results as Markdown, and replaces the generated parts of docs/etcd-clients.md."""
+"""Renders results as Markdown, and replaces the generated parts of docs/evidence/etcd-clients.md."""
 
 from etcd_tables.markdown import (
     UNTESTED,

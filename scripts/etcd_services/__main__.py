@@ -11,12 +11,12 @@ from etcd_tables.prepare import ROOT
 from . import page, results
 from .catalog import PROGRAMS, ROUNDS
 
-PAGE = ROOT / "docs/etcd-services.md"
+PAGE = ROOT / "docs/evidence/etcd-services.md"
 DEFAULT_JOBS = 4
 DESCRIPTION = """\
 Runs `playdead drill --etcd` on the programs in examples/services, and prints
 the results as tables. Without --program or --round, it also replaces the
-tables in docs/etcd-services.md.
+tables in docs/evidence/etcd-services.md.
 
 A round that does not pass runs three times, and then up to three times
 under the real failure. Installs what is missing, builds playdead, and calls

@@ -1,4 +1,4 @@
-"""Renders results as Markdown, for the generated part of docs/etcd-services.md."""
+"""Renders results as Markdown, for the generated part of docs/evidence/etcd-services.md."""
 
 from etcd_tables.markdown import UNTESTED, Result, Verdict, render_cell, table
 

@@ -27,7 +27,7 @@ impl Node {
         Client::start(command, move |status, stderr| explain_exit(&node, status, stderr))
     }
 
-    /// Starts a session for the requests in docs/session.md, which do not depend on the protocol number.
+    /// Starts a session for the requests in docs/look-up/session.md, which do not depend on the protocol number.
     pub(crate) fn open_public_session(&self, timeout: Duration) -> Result<Client> {
         let mut session = self.start_session()?;
         session.call::<IgnoredAny>(&Request::Hello { name: self.name.clone() }, timeout)?;

@@ -99,7 +99,7 @@ impl FromStr for ResolvedScope {
 
 super::text::as_text::as_text!(ProgramScope, ResolvedScope);
 
-/// An address and port to which a scope's program has sent packets. The fields are documented in docs/json.md.
+/// An address and port to which a scope's program has sent packets. The fields are documented in docs/look-up/json.md.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Contact {
     /// The destination of the packets.

@@ -57,7 +57,7 @@ fn ms(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e3
 }
 
-/// The fields are listed in `docs/json.md`.
+/// The fields are listed in `docs/look-up/json.md`.
 pub(crate) fn document(name: &str, report: &FlapReport, schedule: &FlapSchedule) -> Value {
     let edge = |transition: &Transition| {
         let planned = ms(transition.edge.at);

@@ -19,7 +19,7 @@ pub(crate) fn render(QuorumReport { snapshot, deadlock, has_timed_out }: &Quorum
     rendered
 }
 
-/// The fields are listed in `docs/json.md`.
+/// The fields are listed in `docs/look-up/json.md`.
 fn document(snapshot: &Snapshot) -> Value {
     json!({
         "format": FORMAT,

@@ -36,13 +36,13 @@ pub(crate) enum Request {
     Relay {},
     /// Runs an operation for that playdead. `ops::Call` has the fields.
     Delegate {},
-    /// The `quorum` request of docs/session.md.
+    /// The `quorum` request of docs/look-up/session.md.
     Quorum {},
     /// Returns the host's version and its additions to the protocol. Release cef9f62 replies with a usage error.
     Capabilities,
     /// Returns the findings of `playdead doctor`.
     Doctor,
-    /// One of the other requests in docs/session.md.
+    /// One of the other requests in docs/look-up/session.md.
     #[serde(other)]
     Public,
 }

@@ -44,7 +44,7 @@ pub(super) enum Input<Request = Result<Map<String, Value>, Usage>> {
 
 #[derive(PartialEq, Eq)]
 enum ErrorFormat {
-    /// The frozen fields of docs/session.md and protocol 5.
+    /// The frozen fields of docs/look-up/session.md and protocol 5.
     Released,
     WithRemedy,
 }

@@ -1,4 +1,4 @@
-//! The requests in docs/session.md.
+//! The requests in docs/look-up/session.md.
 
 use anyhow::{Result, ensure};
 use serde::Deserialize;

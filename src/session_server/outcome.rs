@@ -23,7 +23,7 @@ pub(super) struct OutcomeRequest {
 }
 
 impl OutcomeRequest {
-    /// The fields are documented in docs/session.md.
+    /// The fields are documented in docs/look-up/session.md.
     pub(super) fn reply(&self, name: &Name, evidence: &FaultEvidence, notes: &[Note], is_active: bool) -> Value {
         let verdict = evidence.verdict();
         let mut reply = json!(FaultEvidence { unread_closes: UnreadCloses::default(), ..evidence.clone() });

@@ -161,7 +161,7 @@ check_scenario() {
   has_no_tables
 }
 
-# The default name of a partition ends in a digest, which docs/upgrading.md lists as changed.
+# The default name of a partition ends in a digest, which docs/do/upgrading.md lists as changed.
 check_session() {
   start_program_for session.jsonl
   playdead session --netns n1 <session.jsonl | sed -E 's/(partition-n1-n2.n3)-[0-9a-f]{4}/\1/g' | hide_pid >&3

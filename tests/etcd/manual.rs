@@ -27,15 +27,15 @@ fn the_readme_ci_job_fails_only_for_a_client_without_a_timeout() {
 
 #[testkit::slow_test]
 fn example_in_the_scenario_guide_passes() {
-    let scenario = code_blocks(include_str!("../../docs/scenarios.md"), "toml").next().unwrap();
+    let scenario = code_blocks(include_str!("../../docs/do/scenarios.md"), "toml").next().unwrap();
     Script::new("tests/etcd/manual.sh", "scenario_passes").args(&[scenario]).run();
 }
 
 /// With several endpoints, `etcdctl put` may finish before it has dialled the faulty one, so the clients contact each.
 #[testkit::slow_test]
 fn lab_examples_reach_their_faults() {
-    let first_example = code_blocks(include_str!("../../docs/lab.md"), "sh").next().unwrap();
+    let first_example = code_blocks(include_str!("../../docs/do/lab.md"), "sh").next().unwrap();
     let lab_guide = first_example.split_once("etcd-client\n").unwrap().1.replace("sudo ", "");
-    let ci_guide = code_blocks(include_str!("../../docs/ci.md"), "sh").last().unwrap();
+    let ci_guide = code_blocks(include_str!("../../docs/do/ci.md"), "sh").last().unwrap();
     Script::new("tests/etcd/manual.sh", "lab_examples_reach_their_faults").args(&[&lab_guide, ci_guide]).run();
 }

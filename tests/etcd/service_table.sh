@@ -4,12 +4,12 @@
 source "$TESTS/kit/src/cluster.sh"
 
 # The script installs into its own clone, and may update that clone's page.
-mkdir -p target/tools docs
+mkdir -p target/tools docs/evidence
 cp -R "$REPOSITORY"/{scripts,examples} .
 etcd_services() { scripts/etcd-services "$@"; }
 
 test_observations_become_the_table() {
-  cp "$REPOSITORY/docs/etcd-services.md" docs
+  cp "$REPOSITORY/docs/evidence/etcd-services.md" docs/evidence
   mkdir /run/pytest
   TMPDIR=/run/pytest PYTHONPATH=scripts /usr/bin/python3 -B -m pytest -q -p no:cacheprovider scripts/etcd_services/tests
 }

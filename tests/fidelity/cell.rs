@@ -63,7 +63,7 @@ impl Cell {
 pub(crate) struct Result {
     /// The name of the cell.
     pub(crate) cell: String,
-    /// The name under which `docs/fidelity.md` lists its difference.
+    /// The name under which `docs/evidence/fidelity.md` lists its difference.
     pub(crate) named: Option<String>,
     /// How often it was measured again because only what is perhaps chance differed.
     pub(crate) repeats: u32,
@@ -84,7 +84,7 @@ impl Result {
                 Some(format!("{} differs:\n    {}", self.cell, self.difference.told.join("\n    ")))
             }
             Some(name) if self.is_equal() => {
-                Some(format!("{} no longer differs: take it out of {name:?} in docs/fidelity.md", self.cell))
+                Some(format!("{} no longer differs: take it out of {name:?} in docs/evidence/fidelity.md", self.cell))
             }
             _ => None,
         }

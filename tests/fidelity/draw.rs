@@ -20,7 +20,7 @@ const GAP: usize = 12;
 
 /// Cell colors and their legend entries.
 const EQUAL: (&str, &str) = ("#a6d8a8", "all probes identical");
-const NAMED: (&str, &str) = ("#ffe08a", "known difference (docs/fidelity.md)");
+const NAMED: (&str, &str) = ("#ffe08a", "known difference (docs/evidence/fidelity.md)");
 const WRONG: (&str, &str) = ("#ef8a80", "unexpected difference");
 const NEVER: (&str, &str) = ("#ffffff", "not run");
 const NONE: (&str, &str) = ("#e4e4e4", "not applicable or not tested");

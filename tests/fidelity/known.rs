@@ -1,11 +1,12 @@
-//! The differences that `docs/fidelity.md` names: the first column of its table is the name, the second has the cells.
-//! Those below a heading of another kernel show on that one only, and those of the fallback only at that level.
+//! The differences that `docs/evidence/fidelity.md` names: the first column of its table is the name, the second has
+//! the cells. Those below a heading of another kernel show on that one only, and those of the fallback only at that
+//! level.
 
 use crate::compare::Difference;
 use crate::level::Level;
 
 /// The document, as it was when the tests were built.
-const DOCUMENT: &str = include_str!("../../docs/fidelity.md");
+const DOCUMENT: &str = include_str!("../../docs/evidence/fidelity.md");
 const HEADING: &str = "## Known differences";
 /// What stands before the release of another kernel.
 const OTHER: &str = "### On Linux ";
@@ -41,7 +42,8 @@ pub(crate) fn all(level: Level) -> Vec<Known> {
 }
 
 fn on_any_kernel() -> Vec<Known> {
-    let (_, section) = DOCUMENT.split_once(HEADING).expect("docs/fidelity.md has its table of known differences");
+    let (_, section) =
+        DOCUMENT.split_once(HEADING).expect("docs/evidence/fidelity.md has its table of known differences");
     let mut heading = HEADING;
     let mut known = Vec::new();
     for line in section.lines() {
@@ -61,7 +63,7 @@ pub(crate) fn check(cells: &[String]) -> Result<(), String> {
     if idle.is_empty() {
         Ok(())
     } else {
-        Err(format!("no cell of the matrix is meant in docs/fidelity.md by {idle:?}"))
+        Err(format!("no cell of the matrix is meant in docs/evidence/fidelity.md by {idle:?}"))
     }
 }
 
@@ -77,6 +79,10 @@ fn row(line: &str, heading: &'static str) -> Option<Known> {
 fn matches(pattern: &str, cell: &str) -> bool {
     let parts: Vec<_> = pattern.split('/').collect();
     let of_cell: Vec<_> = cell.split('/').collect();
-    assert_eq!(parts.len(), of_cell.len(), "{pattern} in docs/fidelity.md does not have the parts of a cell's name");
+    assert_eq!(
+        parts.len(),
+        of_cell.len(),
+        "{pattern} in docs/evidence/fidelity.md does not have the parts of a cell's name"
+    );
     parts.iter().zip(of_cell).all(|(part, of_cell)| *part == "*" || part.split(',').any(|name| name == of_cell))
 }

@@ -143,7 +143,7 @@ impl Probe {
         let targets = location.targets(self.port());
         if let Some(probe) = self.library() {
             // What a stopped process leaves unread closes its window, after some 60 requests on Linux 6.1; what a
-            // hung one leaves is read (docs/fidelity.md).
+            // hung one leaves is read (docs/evidence/fidelity.md).
             let timeout = if probe == Library::Writing { timeout.saturating_sub(pace::longer()) } else { timeout };
             let how = Options { timeout, probes: vec![probe], keepalive: keepalive(), ..Options::default() };
             return Open::Library(probe, Watch::open(client, &targets, &how).unwrap());

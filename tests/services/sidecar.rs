@@ -1,4 +1,4 @@
-//! The sidecar recipe of docs/migrating.md, on Docker.
+//! The sidecar recipe of docs/do/migrating.md, on Docker.
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -19,7 +19,7 @@ use testkit::{concurrently, eventually};
 
 use crate::rig::engines::{Machine, OUTSIDE, wait_until_served};
 
-const PAGE: &str = include_str!("../../docs/migrating.md");
+const PAGE: &str = include_str!("../../docs/do/migrating.md");
 const GO_README: &str = include_str!("../../clients/go/README.md");
 
 /// The words of the page's command.
@@ -176,7 +176,7 @@ fn faults_look_like_real_failures(rig: &Rig, sidecar: &mut Session) {
     let unplugged = rig.watch(|| rig.machine.unplug("docker", "holder"));
     let outcomes = |seen: &[Observation]| seen.iter().map(|one| one.outcome.clone()).collect::<Vec<_>>();
     for client in 0..rig.clients.len() {
-        // The timing of ACKs differs, as docs/fidelity.md says.
+        // The timing of ACKs differs, as docs/evidence/fidelity.md says.
         assert_eq!(outcomes(&hung[client]), outcomes(&paused[client]), "client {client}");
         assert_alike("killed", &dead[client], &killed[client]);
         // No cable carries loopback traffic.

@@ -89,7 +89,7 @@ def test_only_complete_results_replace_the_tables(tmp_path):
     assert loaded == Results({"traefik": "9.9"}, rows)
     assert page.is_complete(loaded)
 
-    old = (ROOT / "docs/etcd-services.md").read_text()
+    old = (ROOT / "docs/evidence/etcd-services.md").read_text()
     assert "| Traefik | 9.9 |" in replace_generated(old, "scripts/etcd-services", page.render(loaded))
 
     del loaded.rows[TRAEFIK]["election"]

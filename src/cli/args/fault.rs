@@ -120,7 +120,7 @@ pub(crate) struct FaultArgs {
     /// option matters only for a server that playdead cannot move or that is outside the target.
     ///
     /// The ports replace the default guess, e.g. 2379 for Patroni's connections to etcd. The guess uses the server's
-    /// user or open connections, or the ports in PEER if the server is not visible. See docs/faults.md.
+    /// user or open connections, or the ports in PEER if the server is not visible. See docs/do/faults.md.
     #[arg(long, value_name = "PORT", num_args = 1.., value_parser = ListParser(parse_list::<Ports>))]
     #[arg(help_heading = FILTERS, hide_short_help = true)]
     pub(crate) connects_to: Option<Vec<List<Ports>>>,
@@ -378,7 +378,7 @@ pub(crate) struct CommandArgs {
     /// Exit with 3 if the fault affected no program or leaked traffic.
     ///
     /// This catches tests that pass without contacting the peer. Matched packets are hits only if a program caused or
-    /// noticed them (see docs/faults.md). Other programs count too, unless you add --scope. A leak is traffic that
+    /// noticed them (see docs/do/faults.md). Other programs count too, unless you add --scope. A leak is traffic that
     /// passed despite the fault.
     ///
     /// A fault that ended early, e.g. because a node restarted, also fails. If playdead itself failed to keep the fault

@@ -272,8 +272,8 @@ Examples:
     /// QUORUM: the health check confirms a quorum (for etcd, with a linearizable read).
     ///
     /// The supported checks are etcd, zookeeper, consul, cockroachdb, patroni, nats, redis-sentinel, tcp, http and
-    /// command; see docs/nodes-file.md. Credentials are read from `ETCDCTL_USER` and `ETCDCTL_PASSWORD` for etcd, from
-    /// `CONSUL_HTTP_TOKEN` for consul, and from `REDISCLI_AUTH` or `VALKEYCLI_AUTH` for redis-sentinel.
+    /// command; see docs/look-up/nodes-file.md. Credentials are read from `ETCDCTL_USER` and `ETCDCTL_PASSWORD` for
+    /// etcd, from `CONSUL_HTTP_TOKEN` for consul, and from `REDISCLI_AUTH` or `VALKEYCLI_AUTH` for redis-sentinel.
     #[command(after_help = "Examples:
   playdead quorum --wait 30s --nodes cluster.toml
   playdead quorum etcd://10.0.0.12:2379")]
@@ -342,9 +342,10 @@ Examples:
     },
     /// Serve JSON requests on stdin and stdout.
     ///
-    /// Client libraries and remote nodes use this protocol. Each request and response is one line; see docs/session.md.
-    /// Faults without a lease are healed when the session ends, even by SIGKILL. Requests cannot make root run
-    /// programs or open paths that the caller chooses, unless root itself sets `PLAYDEAD_TRUST_CLIENT=1`.
+    /// Client libraries and remote nodes use this protocol. Each request and response is one line; see
+    /// docs/look-up/session.md. Faults without a lease are healed when the session ends, even by SIGKILL. Requests
+    /// cannot make root run programs or open paths that the caller chooses, unless root itself sets
+    /// `PLAYDEAD_TRUST_CLIENT=1`.
     #[command(after_help = "Examples:
   echo '{\"do\":\"status\"}' | playdead session
   playdead session --netns client")]

@@ -11,7 +11,7 @@ use super::lab::lab_name;
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RunArgs {
-    /// Scenario in TOML format (see docs/scenario-file.md).
+    /// Scenario in TOML format (see docs/look-up/scenario-file.md).
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
     #[command(flatten)]
@@ -33,7 +33,7 @@ pub(crate) struct PlayArgs {
     /// Nodes file, or Docker Compose directory or file.
     ///
     /// Nodes defined in a scenario file take precedence. By default, playdead loads `$PLAYDEAD_NODES`, or else
-    /// playdead.toml from this directory or a parent. See docs/nodes-file.md.
+    /// playdead.toml from this directory or a parent. See docs/look-up/nodes-file.md.
     #[arg(id = "nodes-file", long = "nodes", visible_alias = "compose", value_name = "FILE|DIR")]
     pub(crate) nodes: Option<PathBuf>,
     #[command(flatten)]

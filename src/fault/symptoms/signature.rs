@@ -1,7 +1,7 @@
 //! The symptoms that each probe must observe for each kind of failure.
 //!
 //! [`judge`](super::verdict::judge) compares observations with the table in [`allowed`]. The table is based on
-//! measurements of real failures (`docs/fidelity.md`).
+//! measurements of real failures (`docs/evidence/fidelity.md`).
 
 pub use super::expect::Expect;
 use super::observation::{Outcome, Probe};

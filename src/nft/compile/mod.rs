@@ -156,9 +156,9 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
 /// injection. `covered` holds the keys of the fault's [`COVERED_SET`], with every field padded to four bytes. A fault
 /// without that set has no uncovered devices.
 ///
-/// Packets on an uncovered device are still dropped or rejected, with the differences listed in `docs/fidelity.md`.
-/// Packets that enter through an uncovered bridge port, and should be rejected at that port, pass. Injecting the fault
-/// again fixes both problems.
+/// Packets on an uncovered device are still dropped or rejected, with the differences listed in
+/// `docs/evidence/fidelity.md`. Packets that enter through an uncovered bridge port, and should be rejected at that
+/// port, pass. Injecting the fault again fixes both problems.
 pub fn uncovered<'a>(kind: Failure, present: &'a NetnsFacts, covered: &[Vec<u8>]) -> Vec<&'a Device> {
     let known: HashSet<&[u8]> = covered.iter().map(Vec::as_slice).collect();
     let missed = |device: &&Device| !known.is_empty() && !known.contains(hooks::covered_by(device).concat().as_slice());

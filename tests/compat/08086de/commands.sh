@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Command lines for release 08086de, except those that docs/upgrading.md lists as changed.
+# Command lines for release 08086de, except those that docs/do/upgrading.md lists as changed.
 
 # The `ssh` key starts this stand-in, which requires the configuration file and runs the command in a namespace.
 cat >/run/bin/ssh <<'END'

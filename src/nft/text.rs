@@ -1,4 +1,6 @@
 //! The text form: what `nft -f` reads.
+//!
+//! nft cannot load some of this text. Injection is not affected, because it does not use nft.
 
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Divides the traffic of a slow or lossy fault between its targets, so that it affects each packet once.
+//!
+//! Healing one target therefore also heals the traffic that it handled for the others.
 
 use std::net::IpAddr;
 

@@ -4,6 +4,9 @@
 //! pod therefore gets a companion on the node: the same fault, limited to the pod's addresses and to NATed connections.
 //!
 //! A companion is committed after its fault and healed before it, so killing playdead cannot orphan it.
+//!
+//! It follows the NAT rules that existed at the injection, and its hits count for the main fault. `heal` can remove it
+//! only if it can see the host's namespace.
 
 mod attach;
 mod find;

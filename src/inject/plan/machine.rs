@@ -1,4 +1,13 @@
 //! Planning step: extends a `dead-host` fault from the named addresses to the machines that have them.
+//!
+//! If the target itself is dead, whole devices fail, except with `--with` or a scope:
+//!
+//! - for a node or container, all devices, or those that have the node's declared `addresses`
+//! - for literal addresses, each device whose addresses are all named
+//! - devices that are added later, if the fault covers every address of the target
+//!
+//! A bridge or router also blocks the MAC address of a peer that is attached only by veths and whose addresses are all
+//! named, if the fault has at most 64 peers.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

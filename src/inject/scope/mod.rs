@@ -2,6 +2,8 @@
 //! gets its cgroup in the same way.
 //!
 //! `nft::compile::scope` has the rules.
+//!
+//! The rules match sockets, so a `pid:` scope also affects other processes that share the program's sockets.
 
 mod cgroups;
 mod descendants;

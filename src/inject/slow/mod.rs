@@ -1,6 +1,10 @@
 //! The user-space half of a `slow` fault: a TAP device, a queue, and the thread that forwards packets through them.
 //!
 //! `nft::compile::slow` has the rules, and [`DelayLine`] what both halves share.
+//!
+//! Options other than the delay and its jitter handle packets one by one, which lowers the throughput, and `--seed`
+//! does not determine their choices. Replacing the fault releases the queue early, may lose its loopback packets and
+//! cannot be rolled back.
 
 mod dropped;
 mod forward;

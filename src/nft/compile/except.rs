@@ -1,4 +1,6 @@
 //! `--except`: rules at the head of every base chain accept excepted traffic before the fault's rules see it.
+//!
+//! They do not spare ICMP errors, or the fragments of a packet after the first.
 
 use super::nat::is_dnat;
 use super::statements::{accept, is_arp, is_neighbour_discovery};

@@ -4,6 +4,9 @@
 //! the two: in the forward hook, at the end of the output hook and at the start of the input hook.
 //!
 //! These rules use conntrack, so they are added only where NAT has already turned it on.
+//!
+//! On the host that does the NAT, a UDP send on a NATed flow can fail with `EPERM`. An inbound sidecar, or a
+//! transparent proxy on a router, fails together with the peer.
 
 use super::super::key::{FIN, RST, SYN};
 use super::hooks::{LOCAL, by_bridge, fib, rerouting, sixteen_bytes};

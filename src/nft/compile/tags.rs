@@ -11,6 +11,8 @@
 //! | 7 | what happens to the packet |
 //!
 //! The last four bits select the queue of a device. Only a socket's tag keeps them, and they are 0 in all others.
+//!
+//! The tests imitate the rules of Tailscale, Calico, Cilium, kube-proxy, kubelet and Docker 28, and do not run them.
 
 use super::super::element::Element;
 use super::{Key, Order, Set, Stmt};

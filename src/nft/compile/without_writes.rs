@@ -1,4 +1,6 @@
 //! Adapts rules to a namespace in which the kernel forbids packet rewriting.
+//!
+//! A local sender then gets `EPERM` with the fallback, and on devices that are not Ethernet or are added later.
 
 use super::tags::{self, tag};
 use super::{Chain, Key, Rule, Stmt, Verdict};

@@ -3,6 +3,10 @@
 //!
 //! A false alarm fails a sound test, so every step claims nothing where it cannot tell. The caller must make sure that
 //! the fault was active from the [`Baseline`] until the end of the check.
+//!
+//! The counts are those of TCP sockets in the target and, on a router or bridge, in up to 64 peers that are attached
+//! only to it by veths. A device's frames count only if the whole target is dead without exceptions and the device has
+//! no queue.
 
 mod compare;
 mod counts;

@@ -1,6 +1,10 @@
 //! What the search for witnesses needs before a commit.
 //!
 //! A scheduled commit does all of this before it waits for its time, because a listing would make the commit late.
+//!
+//! If a fault drops a delayed ACK, the sender repeats old data, which looks like a new request. So the commit waits for
+//! pending ACKs if hits may be required. Without that wait, data on such a connection counts only if the sender has
+//! visibly written more.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;

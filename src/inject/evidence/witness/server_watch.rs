@@ -1,5 +1,8 @@
 //! Samples the listening sockets of the peers while `hush` is active. The kernel reports no event for a new listener, so a
 //! thread has to poll.
+//!
+//! A server is visible in the target, in a namespace that a veth links to it, and in any other namespace of this
+//! machine to which the target had a TCP connection at the start.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};

@@ -3,6 +3,10 @@
 //! A packet is diverted at the device that faces the peer, so that it waits only once on a router or bridge. For a
 //! remote peer, that is the egress hook for packets to it and the ingress hook for packets from it. For a local peer,
 //! it is the other way round.
+//!
+//! A diverted packet loses its mark and its tag, so a process fault in the same namespace can leak outside loopback.
+//! The packet passes tc ingress filters twice, and bypasses conntrack on loopback. With an eBPF CNI it could loop, and
+//! with macvlan it could wait twice. Both are untested. On 127.0.0.1, only a port tells the directions apart.
 
 mod dnat;
 

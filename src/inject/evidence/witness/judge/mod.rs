@@ -1,6 +1,27 @@
 //! Decides which recorded flows show a program at work. Without evidence, a flow has no witness.
 //!
 //! This is a function of plain values. Every condition has a named row in `tests`.
+//!
+//! A hit is a program that waited for the peer, or got an error from it:
+//!
+//! - It tried to connect or to send data, or the peer tried to send it data. The ARP request of a first connect counts.
+//! - It shut down its sending side and waited for the answer, until the heal or for about half a second.
+//! - Its connection timed out because its keepalives got no answer.
+//! - It noticed that the fault had ended its connection (see `closes`).
+//! - It listens where the failed process tried to connect, in the target or in playdead's own namespace.
+//!
+//! These are not hits:
+//!
+//! - either end's own close, and retransmissions on a connection that was closed or stuck before the fault
+//! - delayed ACKs, other keepalives, ARP, NDP, IGMP, MLD, ICMP errors and unrelated broadcasts
+//! - playdead's health checks, which are recognized by their source ports
+//! - under `hush`, the packets of a running server (see `listeners`) and the FIN of a completed request (see
+//!   `finished`)
+//!
+//! The judge sees only this machine's sockets, so it misses a client on another machine that merely reads a close,
+//! half-closes or has a keepalive timeout. It also misses what the rules do not record: flows beyond 1,024 in one set,
+//! and those on a bridge that was added later to a namespace that forwarded nothing. Any case that wrongly counts as a
+//! hit belongs in the known false passes of `docs/understand/verdicts.md`.
 
 mod closes;
 mod finished;

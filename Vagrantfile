@@ -1,11 +1,21 @@
 # An etcd cluster (etcd1 ... etcdN) and an agent on a private network, all with playdead installed. Provisioning the
-# agent tests every fault kind against the members. Set the member count and VM size in the environment:
-#   PLAYDEAD_ETCD=3 PLAYDEAD_MEMORY=512 PLAYDEAD_CPUS=1 vagrant up
-# Run scripts/package or cargo build --release first, unless the box has a Rust toolchain.
-# scripts/vagrant-test starts the VMs, runs the tests and destroys the VMs. See docs/do/vagrant.md.
+# agent tests every fault kind against the members. See docs/do/vagrant.md.
 #
-# PLAYDEAD_BOX names another box, and PLAYDEAD_BOX_URL is the URL or path from which Vagrant adds it.
-# scripts/vagrant-box builds a libvirt box without a box registry.
+# Run scripts/package or cargo build --release first, unless the box has a Rust toolchain. Then choose a box:
+#   libvirt     Run scripts/vagrant-box, and then the two commands that it prints.
+#   VirtualBox  Set PLAYDEAD_BOX and PLAYDEAD_BOX_URL to a Debian 12 box of your own, and pass --provider virtualbox.
+# Tested with Vagrant 2.3 and libvirt's qemu driver. KVM and VirtualBox are untested.
+#
+#   PLAYDEAD_BOX      Name of the box (default: debian/bookworm64, from the registry that HashiCorp is closing)
+#   PLAYDEAD_BOX_URL  URL or path from which Vagrant adds the box
+#   PLAYDEAD_ETCD     Number of etcd members (default: 3)
+#   PLAYDEAD_MEMORY   Memory of each VM, in MB (default: 512)
+#   PLAYDEAD_CPUS     CPUs of each VM (default: 1)
+#
+# Vagrant and libvirt both cache a box. After rebuilding it, run `vagrant box remove playdead-bookworm64` and delete the
+# box's volume from libvirt's storage pool.
+#
+# scripts/vagrant-test starts the VMs, runs the tests and destroys the VMs.
 box = ENV.fetch("PLAYDEAD_BOX", "")
 box_url = ENV.fetch("PLAYDEAD_BOX_URL", "")
 members = Integer(ENV.fetch("PLAYDEAD_ETCD", "3"))

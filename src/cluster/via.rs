@@ -1,6 +1,8 @@
 //! Runs programs on a remote node through a command prefix.
 //!
 //! Examples: `ssh etcd1`, `vagrant ssh NAME --`, `docker exec -i NAME`, `kubectl exec -i POD --`.
+//!
+//! The prefix must not prompt for a password. When its stdin closes, it must exit together with its children.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};

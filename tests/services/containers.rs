@@ -1,5 +1,12 @@
-//! Containers of Docker and Podman, on a bridge and with published ports: what is seen of one that plays dead, beside
-//! one that is.
+//! Faults in Docker and Podman containers, compared with real failures.
+//!
+//! The comparison uses pings and IPv4 connections, both over the bridge and through a published port. On Docker 20.10
+//! and Podman 4.3, `hung-process` matches `docker pause`, except in the timing of ACKs. `dead-process` matches a killed
+//! process whose container network remains. `dead-host` matches a detached veth device for the first 0.8 s; after a
+//! real detach, neighbours later report "host unreachable".
+//!
+//! No fault matches `docker kill` of a container that owns its network. Clients on the bridge get a FIN and then
+//! silence, while published ports refuse connections.
 
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};

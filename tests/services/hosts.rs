@@ -1,5 +1,10 @@
 //! Nodes on other hosts: each is a network namespace with an sshd of its own, on one segment with whoever plays the
 //! controller. A session is in the namespace of its sshd. Host b has a monotonic clock of its own, a day ahead.
+//!
+//! `spread_ms` is the time from the first host's commit to the last. Over ten partitions of three namespaces on two
+//! busy cores, its median is 0.8 ms and its maximum 7.5 ms. The tests assert no bound on it.
+//!
+//! `scripts/vagrant-hosts` tests remote faults on real VMs, but CI does not run it.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, Output, Stdio};

@@ -1,4 +1,6 @@
 //! Finds the containers of a Compose project by their labels.
+//!
+//! `COMPOSE_PROJECT_NAME` is read from the environment, but not from the project's `.env`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,7 @@
 //! The pods of Kubernetes workloads as nodes, including those that a StatefulSet has not created.
+//!
+//! A peer's name is looked up as a pod, then as a Service (only with `--pod`), and then in DNS. Through the DaemonSet,
+//! a pod's ports are read from its command and arguments, but not from its `env`.
 
 use anyhow::{Context, Error, Result, bail};
 

@@ -1,4 +1,8 @@
 //! Whether a health check may affect the cluster that it observes.
+//!
+//! An active request, such as a linearizable read, can change what the cluster does and hide a bug. A scenario's
+//! background checks are therefore passive by default. A step checks actively only to resolve a role, or to test
+//! `quorum`, `no-quorum`, `leader`, `not-leader` or `steady`.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,7 @@
 //! TLS for health checks, configured with the same PEM files as `etcdctl`.
+//!
+//! The server's certificate must name the node's address, its name or its `server-name`. With `etcd://`, it must name
+//! the host that the member advertises. With `--kube`, it may also name the pod's StatefulSet DNS name or `localhost`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

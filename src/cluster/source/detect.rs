@@ -2,6 +2,9 @@
 //!
 //! Omitting a member gives wrong quorum verdicts, whereas a client that counts as a member shows up as a dead one. So
 //! a container with a server's image is a member unless its command is known to run only other programs.
+//!
+//! All members count as one cluster, so only one of several detected systems is chosen. Patroni wins over a store that
+//! runs from the same image.
 
 use crate::cluster::check::Check;
 use crate::cluster::server::{Server, file_name, is_server_program};

@@ -2,6 +2,13 @@
 //!
 //! A namespace's part of a partition is its *share*. Packets are dropped where they arrive, so a sender sees only what
 //! it would see with a broken link.
+//!
+//! A share blocks the other side's MAC addresses as well as its IP addresses, and accepts a blocked IP address from a
+//! MAC address of its own side. A virtual address therefore belongs to the side that has it at the moment.
+//!
+//! Processes in one namespace are told apart by their cgroups. The connections that cross the partition at the
+//! injection are blocked by their ports, so a new connection that reuses both ports is blocked too. Such a partition
+//! and `slow` on loopback overwrite each other's packet tags.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};

@@ -24,5 +24,5 @@ jobs:
             target/fidelity/
             target/fidelity-fallback/
             target/fidelity-survivors/
-            docs/evidence/fidelity.svg
-            docs/evidence/fidelity-fallback.svg
+            target/fidelity*.svg
+            docs/evidence/fidelity.md

@@ -1,4 +1,8 @@
 //! How long the clients of a dying server keep their connections, with `dead-process` and with `kill -9`.
+//!
+//! Before it closes the first connection, playdead must start, commit its rules and list the sockets. That alone takes
+//! more than three times as long as `kill -9` with one connection. playdead then sends a probe and a FIN for each
+//! connection, and the kernel processes these packets. With 2,000 connections, that is the largest cost.
 
 use std::io::Read;
 use std::net::{TcpListener, TcpStream};

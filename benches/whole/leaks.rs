@@ -1,6 +1,9 @@
 //! What the leak check adds to a fault. The same fault for UDP has the same rules, and nothing to check.
 //!
 //! This measures CPU time, because the check can overlap with a wait for the kernel and so vanish from the elapsed time.
+//!
+//! The result includes other work that only TCP needs. It is the difference of two times of about 50 ms, so it is
+//! noisy.
 
 use anyhow::Result;
 use playdead::linux::netns::NetNs;

@@ -1,4 +1,6 @@
 //! A partition over many namespaces, and its end.
+//!
+//! The measured spread does not apply to `--replace` or to remote hosts.
 
 use std::fmt::Write;
 use std::time::Instant;

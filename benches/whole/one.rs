@@ -1,4 +1,8 @@
 //! One dead host, and its end: whole processes in a namespace of their own.
+//!
+//! After a deletion, nft waits until the kernel has freed the rules. playdead leaves that to a kernel worker, which is
+//! why it heals faster. It still waits in the Rust library, when it heals several namespaces, and on older kernels. A
+//! session that heals its own fault does not wait, except that `dead-process` can if conntrack has entries.
 
 use anyhow::{Result, ensure};
 use playdead::linux::netns::NetNs;

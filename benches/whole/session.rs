@@ -1,4 +1,20 @@
 //! Faults in one `playdead session`: many at once, and one after another beside release 0.3.0.
+//!
+//! The baseline does not record which programs caused the hits. No ACK is pending here, so no cycle waits for one.
+//!
+//! In a `dead-host` cycle, the rules that record hits make the nftables transaction about twice as large as the
+//! baseline's. The cycle also lists the TCP sockets three times, or twice with `require-hits: false`, as evidence for
+//! hits and leaks. Each listing walks a kernel hash table that all namespaces share, so its cost depends on the size of
+//! that table even if the namespace has no sockets. The kernel's work for the transactions and the three listings takes
+//! about as long as the baseline's whole cycle.
+//!
+//! The session row for `dead-process` uses a local server that shares its cgroup. Each cycle scans `/proc` for the
+//! server's processes and moves them to their own cgroup and back. The baseline does not move servers. The kernel can
+//! make a move wait for an RCU grace period. On a two-core VM, a program that only writes to `cgroup.procs` needs about
+//! 16 ms in total for a move and its return, if they are at least 20 ms apart.
+//!
+//! The CPU time row injects all faults and then heals them one by one. The cost grows faster than the number of faults,
+//! because the kernel searches its tables sequentially and the session periodically checks each active fault for leaks.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};

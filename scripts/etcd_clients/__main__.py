@@ -1,23 +1,21 @@
 """The command line."""
 
 import argparse
-from pathlib import Path
 
-from etcd_tables import prepare
+from etcd_tables import evidence, prepare
 from etcd_tables.command import FILTER_HELP, Command, positive_number
 from etcd_tables.lab import in_lab
 from etcd_tables.markdown import UNTESTED
-from etcd_tables.prepare import ROOT
 
 from . import page, results
 from .catalog import INSTALLED, LIBRARIES, OPERATIONS
 from .verdict import judge_count, judge_idle, judge_round
 
-PAGE = ROOT / "docs/evidence/etcd-clients.md"
 DESCRIPTION = """\
 Measures what the client libraries in examples/etcd do when an etcd member
-fails, and prints the results as tables. Without --library or --operation, it
-also replaces the tables in docs/evidence/etcd-clients.md.
+fails, and prints the results as tables. Without --library, --operation or
+--real, a run that exits with 0 also replaces the tables in
+docs/evidence/etcd-clients.md.
 
 Installs what is missing, builds playdead, and calls sudo when needed. Each run
 starts a new lab in private namespaces."""
@@ -30,41 +28,32 @@ exit codes:
 COMMAND = Command("etcd-clients", DESCRIPTION, EXIT_CODES)
 
 
-def saved_results(text: str) -> results.Results:
-    try:
-        saved = results.load(Path(text))
-    except (OSError, ValueError, KeyError, TypeError) as error:
-        raise argparse.ArgumentTypeError(f"{text} has no readable results.json") from error
-    if not saved.rounds:
-        raise argparse.ArgumentTypeError(f"{text} has no finished run")
-    return saved
-
-
 def parse_arguments() -> argparse.Namespace:
     add = COMMAND.add_argument
     add("--library", action="append", choices=LIBRARIES, metavar="NAME", help=FILTER_HELP)
     add("--operation", action="append", choices=OPERATIONS, metavar="NAME", help=FILTER_HELP)
     add("--runs", type=positive_number, metavar="N", help="measure N times, and mark the cells that vary [default: 1]")
     add("--real", action="store_true", help="really kill, stop, unplug and power-cycle a member instead of drilling")
-    return COMMAND.parse_with_common_options(saved_results)
+    return COMMAND.parse_with_common_options(results.load)
 
 
-def install(libraries: list[str], playdead: str) -> dict[str, str]:
+def install(libraries: list[str], playdead: str, commit: str) -> dict[str, str]:
     """Returns the versions of everything that will run."""
     prepare.run_script("provision", "deb:socat", "deb:python3-venv", "deb:ca-certificates")
     versions = {}
     for library in libraries:
         prepare.run_script("etcd_clients/install", library)
         versions[library] = (INSTALLED / library / "versions").read_text().strip()
-    return versions | prepare.install_lab(playdead)
+    return versions | prepare.install_lab(playdead, commit)
 
 
 def measure(args: argparse.Namespace) -> results.Results:
     libraries = [name for name in LIBRARIES if name in (args.library or LIBRARIES)]
     operations = [name for name in OPERATIONS if name in (args.operation or OPERATIONS)]
     records = COMMAND.create_records(args.out or INSTALLED / "records")
+    commit = evidence.measured_commit(args.playdead)
     playdead = args.playdead or prepare.build_playdead()
-    results.save(results.Results(install(libraries, playdead)), records)
+    results.save(results.Results(install(libraries, playdead, commit)), records)
 
     python = [*in_lab(playdead), *prepare.python_module("etcd_clients.measure")]
     selection = ["real" if args.real else "drill", ",".join(libraries), ",".join(operations)]
@@ -76,10 +65,8 @@ def measure(args: argparse.Namespace) -> results.Results:
 
 
 def report(observed: results.Results) -> int:
-    print(page.render(observed))
-    if page.covers_every_program(observed):
-        PAGE.write_text(page.update(PAGE.read_text(), observed))
-        COMMAND.say(f"updated {PAGE.relative_to(ROOT)}")
+    text = page.render(observed)
+    print(text)
 
     untested = [f"{one.program.name}, {one.failure}" for one in observed.rounds if judge_round(one) == UNTESTED]
     untested += [f"{count.program.name}, flap" for count in observed.counts if judge_count(count) == UNTESTED]
@@ -87,6 +74,9 @@ def report(observed: results.Results) -> int:
     if untested:
         COMMAND.say(f"untested: {'; '.join(untested)}")
         return 3
+
+    if page.covers_every_program(observed) and not page.is_real(observed):
+        evidence.publish("etcd-clients.md", "scripts/etcd-clients", text)
     return 0
 
 

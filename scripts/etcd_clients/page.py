@@ -1,15 +1,6 @@
-"""Renders results as Markdown, and replaces the generated parts of docs/evidence/etcd-clients.md."""
+"""Renders results as Markdown, for the generated part of docs/evidence/etcd-clients.md."""
 
-from etcd_tables.markdown import (
-    UNTESTED,
-    Result,
-    Verdict,
-    format_range,
-    paragraph,
-    render_cell,
-    replace_generated,
-    table,
-)
+from etcd_tables.markdown import UNTESTED, Result, Verdict, format_range, paragraph, render_cell, table
 
 from . import catalog
 from .catalog import CONTROL, FAILURES, IDLE_OPERATIONS, LIBRARIES, OPERATIONS, REAL_FAILURES, Program
@@ -110,7 +101,7 @@ def idle_blocks(results: Results) -> list[str]:
 def count_runs(results: Results) -> str:
     first = results.rounds[0]
     runs = len(verdicts_of(results, first.program, first.failure))
-    return "one run" if runs == 1 else f"{runs} runs"
+    return "once" if runs == 1 else f"{runs} times"
 
 
 def versions_table(results: Results) -> str:
@@ -122,11 +113,11 @@ def versions_table(results: Results) -> str:
 
 def render_drills(results: Results) -> str:
     limits = f"""Each program gets three endpoints, and a member that it uses fails for {catalog.DOWN} s. It passes if
-        it works through another member, without further errors or long waits, within {catalog.FAILOVER_LIMIT} s. Under `forgotten`,
-        a new connection to the same member also counts. The limit is the lease's TTL, and leaves room for Go's
-        minimum keepalive of 10 s and for etcd's minimum ping interval of 5 s. Under `no-quorum`, the member is
-        partitioned from the other members. Under `election`, it is the leader, and a dead host for everyone. The
-        tables show {count_runs(results)}. The other five columns come from:"""
+        it works through another member, without further errors or long waits, within {catalog.FAILOVER_LIMIT} s. Under
+        `forgotten`, a new connection to the same member also counts. The limit is the lease's TTL, and leaves room for
+        Go's minimum keepalive of 10 s and for etcd's minimum ping interval of 5 s. Each cell is measured
+        {count_runs(results)}. Under `no-quorum`, the member is partitioned from the other members. Under `election`, it
+        is the leader, and a dead host for everyone. The other five columns come from:"""
     command = f"```sh\nplaydead drill MEMBER {' '.join(catalog.DRILL_LIMITS)} -- PROGRAM\n```"
     legend = f"""Cells that did not pass in every run are bold. A time is the longest gap between successes, or the
         time until the last error if that is longer. "Hangs" means no success while the member is down, and no error
@@ -146,7 +137,7 @@ def render_drills(results: Results) -> str:
 
 
 def render_real(results: Results) -> str:
-    explanation = f"""The same programs and limits without playdead's rules, in {count_runs(results)}. A member
+    explanation = f"""The same programs and limits without playdead's rules, measured {count_runs(results)}. A member
         really fails for {catalog.DOWN} s. In the power cycle, it is stopped for that time, then unplugged and killed,
         and returns without its connections. A connection counts as stuck if it never got a reply."""
     flap = """etcd cannot restart as quickly as the flap does, so the watchers count their sequence through a TCP
@@ -165,8 +156,3 @@ def render(results: Results) -> str:
 
 def covers_every_program(results: Results) -> bool:
     return measured_programs(results) == catalog.programs(list(LIBRARIES), list(OPERATIONS))
-
-
-def update(page: str, results: Results) -> str:
-    command = "scripts/etcd-clients --real" if is_real(results) else "scripts/etcd-clients"
-    return replace_generated(page, command, render(results))

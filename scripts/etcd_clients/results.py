@@ -64,6 +64,9 @@ class Results:
     counts: list[Count] = field(default_factory=list)
     idles: list[Idle] = field(default_factory=list)
 
+    def __bool__(self) -> bool:
+        return bool(self.rounds)
+
 
 def read_timeline(lines: list[Line], failed: float, end: float) -> Timeline:
     """The timeline begins with the last success before the failure."""

@@ -1,22 +1,19 @@
 """The command line."""
 
 import argparse
-from pathlib import Path
 
-from etcd_tables import prepare
+from etcd_tables import evidence, prepare
 from etcd_tables.command import FILTER_HELP, Command, positive_number
-from etcd_tables.markdown import replace_generated
 from etcd_tables.prepare import ROOT
 
 from . import page, results
 from .catalog import PROGRAMS, ROUNDS
 
-PAGE = ROOT / "docs/evidence/etcd-services.md"
 DEFAULT_JOBS = 4
 DESCRIPTION = """\
 Runs `playdead drill --etcd` on the programs in examples/services, and prints
-the results as tables. Without --program or --round, it also replaces the
-tables in docs/evidence/etcd-services.md.
+the results as tables. Without --program or --round, a run that exits with 0
+also replaces the tables in docs/evidence/etcd-services.md.
 
 A round that does not pass runs three times, and then up to three times
 under the real failure. Installs what is missing, builds playdead, and calls
@@ -30,37 +27,28 @@ exit codes:
 COMMAND = Command("etcd-services", DESCRIPTION, EXIT_CODES)
 
 
-def saved_results(text: str) -> results.Results:
-    try:
-        saved = results.load(Path(text))
-    except (OSError, ValueError, KeyError, TypeError) as error:
-        raise argparse.ArgumentTypeError(f"{text} has no readable results") from error
-    if not saved.rows:
-        raise argparse.ArgumentTypeError(f"{text} has no finished drill")
-    return saved
-
-
 def parse_arguments() -> argparse.Namespace:
     add = COMMAND.add_argument
     add("--program", action="append", choices=PROGRAMS, metavar="NAME", help=FILTER_HELP)
     add("--round", action="append", choices=ROUNDS, metavar="NAME", help=FILTER_HELP)
     add("--jobs", type=positive_number, metavar="N", help=f"run N drills at the same time [default: {DEFAULT_JOBS}]")
-    return COMMAND.parse_with_common_options(saved_results)
+    return COMMAND.parse_with_common_options(results.load)
 
 
-def install(programs: list[str], playdead: str) -> dict[str, str]:
+def install(programs: list[str], playdead: str, commit: str) -> dict[str, str]:
     """Returns the versions of everything that will run."""
     installer = str(ROOT / "scripts/etcd_services/install")
     versions = {program: prepare.output_of(installer, program).strip() for program in programs}
-    return versions | prepare.install_lab(playdead)
+    return versions | prepare.install_lab(playdead, commit)
 
 
 def measure(args: argparse.Namespace) -> results.Results:
     programs = [name for name in PROGRAMS if name in (args.program or PROGRAMS)]
     rounds = [name for name in ROUNDS if name in (args.round or ROUNDS)]
     records = COMMAND.create_records(args.out or ROOT / "target/etcd-services/records")
+    commit = evidence.measured_commit(args.playdead)
     playdead = args.playdead or prepare.build_playdead()
-    results.save_versions(install(programs, playdead), records)
+    results.save_versions(install(programs, playdead, commit), records)
 
     COMMAND.say(f"the records are in {records}")
     arguments = [playdead, ",".join(programs), ",".join(rounds), str(args.jobs or DEFAULT_JOBS), str(records)]
@@ -71,9 +59,6 @@ def measure(args: argparse.Namespace) -> results.Results:
 def report(observed: results.Results) -> int:
     text = page.render(observed)
     print(text)
-    if page.is_complete(observed):
-        PAGE.write_text(replace_generated(PAGE.read_text(), "scripts/etcd-services", text))
-        COMMAND.say(f"updated {PAGE.relative_to(ROOT)}")
 
     exit_code = 0
     for service, row in observed.rows.items():
@@ -81,6 +66,9 @@ def report(observed: results.Results) -> int:
             if cell.doubt:
                 COMMAND.say(f"{service.name}, {name}: {cell.doubt}")
                 exit_code = 3
+
+    if exit_code == 0 and page.is_complete(observed):
+        evidence.publish("etcd-services.md", "scripts/etcd-services", text)
     return exit_code
 
 

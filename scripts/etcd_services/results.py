@@ -68,6 +68,9 @@ class Results:
     versions: dict[str, str] = field(default_factory=dict)
     rows: dict[Service, Row] = field(default_factory=dict)
 
+    def __bool__(self) -> bool:
+        return bool(self.rows)
+
 
 def save_versions(versions: dict[str, str], records: Path) -> None:
     (records / "versions.json").write_text(json.dumps(versions))

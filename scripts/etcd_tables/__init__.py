@@ -1,1 +1,1 @@
-"""What scripts/etcd-clients and scripts/etcd-services share."""
+"""What scripts/etcd-clients and scripts/etcd-services share. scripts/bench and scripts/fidelity use `evidence`."""

@@ -27,16 +27,27 @@ class Command(argparse.ArgumentParser):
         self.say(f"{message}; see --help")
         sys.exit(2)
 
-    def parse_with_common_options(self, load: Callable[[str], object]) -> argparse.Namespace:
-        """`load` reads the directory of --from. The result is in `saved`."""
+    def parse_with_common_options(self, load: Callable[[Path], object]) -> argparse.Namespace:
+        """`load` reads the directory of --from. The result is in `saved`, and must be false if it is empty."""
         add = self.add_argument
         add("--out", type=Path, metavar="DIR", help=f"save the records under DIR [default: target/{self.name}/records]")
         add("--playdead", type=executable, metavar="BINARY", help="use this playdead instead of building it")
-        add("--from", dest="saved", type=load, metavar="DIR", help="render earlier records instead of measuring")
+        add("--from", dest="saved", type=Path, metavar="DIR", help="render earlier records instead of measuring")
         args = self.parse_args()
         if args.saved and any(value for name, value in vars(args).items() if name != "saved"):
             self.error("--from cannot be used with other options")
+        if args.saved:
+            args.saved = self.saved_results(load, args.saved)
         return args
+
+    def saved_results(self, load: Callable[[Path], object], records: Path) -> object:
+        try:
+            saved = load(records)
+        except (OSError, ValueError, KeyError, TypeError):
+            self.error(f"{records} has no readable results")
+        if not saved:
+            self.error(f"{records} has no finished run")
+        return saved
 
     def create_records(self, parent: Path) -> Path:
         try:

@@ -38,10 +38,10 @@ def build_playdead() -> str:
     raise ValueError("cargo did not report the path of playdead")
 
 
-def install_lab(playdead: str) -> dict[str, str]:
+def install_lab(playdead: str, commit: str) -> dict[str, str]:
     """Returns the versions of etcd and playdead."""
     run_script("provision", "run", "tools", "deb:mount", "etcd-trixie")
     return {
         "etcd": output_of(str(ETCD), "--version").splitlines()[0].split()[-1],
-        "playdead": output_of(playdead, "--version").split()[1],
+        "playdead": output_of(playdead, "--version").split()[1] + f" at {commit}",
     }

@@ -3,11 +3,16 @@
 
 etcd_clients() { "$REPOSITORY/scripts/etcd-clients" "$@"; }
 
-test_observations_become_the_table() {
+run_pytest() {
   mkdir /run/pytest
   TMPDIR=/run/pytest PYTHONPATH=$REPOSITORY/scripts \
-    /usr/bin/python3 -B -m pytest -q -p no:cacheprovider "$REPOSITORY/scripts/etcd_clients/tests"
+    /usr/bin/python3 -B -m pytest -q -p no:cacheprovider "$REPOSITORY/scripts/$1/tests"
 }
+
+test_observations_become_the_table() { run_pytest etcd_clients; }
+
+# tier: slow
+test_only_whole_runs_write_to_the_evidence_pages() { run_pytest etcd_tables; }
 
 test_an_untested_round_gives_exit_code_3() {
   mkdir /run/records
@@ -30,6 +35,6 @@ test_bad_input_gets_one_line_and_exit_code_2() {
   refused '"0" is not a positive number' --runs 0
   refused 'unrecognized arguments: --fast' --fast
   refused '/run is not an executable file' --playdead /run
-  refused '/run has no readable results.json' --from /run
+  refused '/run has no readable results' --from /run
   refused 'cannot write to /dev/null' --out /dev/null
 }

@@ -33,6 +33,8 @@ test_bad_input_gets_one_line_and_exit_code_2() {
   refused "invalid choice: 'slow'" --round slow
   refused '"0" is not a positive number' --jobs 0
   refused '/run has no readable results' --from /run
+  echo '{}' >versions.json
+  refused '. has no finished run' --from .
   refused 'cannot write to /dev/null' --out /dev/null
 }
 
@@ -40,7 +42,7 @@ test_bad_input_gets_one_line_and_exit_code_2() {
 test_a_job_outlives_its_lock_in_a_drill_and_under_the_real_failure() {
   ln -s "$REPOSITORY/target/tools/etcd-trixie" target/tools
   ends 0 etcd_services --playdead "$PLAYDEAD" --program etcdctl-lock --round all-silent
-  says '| etcdctl lock, defaults | **fails** |' '| etcd | 3.5.'
+  says '| etcdctl lock, defaults | **fails** |' '| etcd | 3.5.' ' at an unknown commit |'
   grep -E '^\| etcdctl lock, fixed \| [0-9.]+ s \|$' <<<"$said" || fail "$said"
   grep -E "defaults \| all-silent \| 3 of 3 \| --.* failed \| The service's link down: the same" <<<"$said" || fail "$said"
 }

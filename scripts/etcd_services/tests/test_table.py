@@ -2,8 +2,10 @@
 
 import pytest
 from etcd_services import catalog, drills, page, results
+from etcd_services.__main__ import report
 from etcd_services.catalog import PROGRAMS, ROUNDS, Service
 from etcd_services.results import Cell, Results, Run
+from etcd_tables import evidence
 from etcd_tables.markdown import replace_generated
 from etcd_tables.prepare import ROOT
 
@@ -96,6 +98,16 @@ def test_only_complete_results_replace_the_tables(tmp_path):
     assert not page.is_complete(loaded)
     del loaded.rows[TRAEFIK]
     assert not page.is_complete(loaded)
+
+
+@pytest.mark.parametrize(("run", "pages"), [(FAILED, ["etcd-services.md"]), (UNTESTED, [])])
+def test_only_a_run_with_all_verdicts_is_published(monkeypatch, run, pages):
+    published = []
+    monkeypatch.setattr(evidence, "publish", lambda name, *_: published.append(name))
+    rows = {service: {name: Cell([PASSED]) for name in ROUNDS} for service in catalog.services(list(PROGRAMS))}
+    rows[TRAEFIK]["dead-host"] = Cell([run])
+    report(Results({}, rows))
+    assert published == pages
 
 
 def test_every_folder_is_measured_with_its_settings():

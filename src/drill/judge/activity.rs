@@ -1,4 +1,8 @@
 //! What the client's sockets have done in one round. All times count from the start of the round.
+//!
+//! drill samples the client's TCP connections about every 40 ms, also in up to four other network namespaces that the
+//! client enters. It counts short connections and UDP through a child cgroup, so it sees only the lasting TCP
+//! connections of a process that moves to another cgroup, as a snap does. Name lookups do not count.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;

@@ -2,6 +2,10 @@
 //!
 //! The client may keep running during a pause. drill starts no operation, takes no sample, and timestamps what it has
 //! missed when it resumes. A time next to a pause is therefore only known to lie between two bounds.
+//!
+//! Only the polling thread detects pauses, so a starved thread that reads lines or replies goes unnoticed. If the
+//! client is frozen too, as in a paused VM, that time can count as a hang. Paused time does not count towards
+//! `--timeout` or `--settle`, and a fault lasts until drill has observed it for half of `--down`.
 
 use std::time::Duration;
 

@@ -1,6 +1,11 @@
 //! How the client uses the peer: for requests, for a stream such as a watch, or only to send.
 //!
 //! Only its normal work before the fault shows this, because a failure changes what it sends.
+//!
+//! A connection is a stream if at least two messages arrived that the client had not asked for, and the client wrote at
+//! most 64 bytes for each. So a stream with fewer than two messages within `--down` looks idle, a consumer that
+//! acknowledges every message counts as sending requests, and very short requests whose replies come in several writes
+//! can look like a stream. A connection with both a watch and requests counts as one or the other.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,12 @@
 //! A round with a fault: injects it, holds it, heals it and waits for the recovery.
+//!
+//! In `power-cycle`, the host hangs for `--down` and is then briefly dead. It acknowledges requests and the handshakes
+//! of reconnects, and then loses them. The client has nothing to retransmit, so it never gets a reset.
+//!
+//! TCP cannot detect a hung process. So for a client that relies on TCP, the hang ends once its request is
+//! acknowledged, and the host is dead for the rest of `--down`. Such a client either gets no replies, or has a
+//! keepalive timer below `--notice-within` (or else `--down`) on all connections in use. `TCP_USER_TIMEOUT` alone does
+//! not qualify.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

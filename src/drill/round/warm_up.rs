@@ -1,4 +1,8 @@
 //! Waits until the client works, and until its work depends on the peer.
+//!
+//! If the client has no traffic with the peer, the local processes that it reaches over TCP, such as PgBouncer, count
+//! as the client. Unix sockets are not followed, and `--scope` and `--jobs` disable this. A client that has chosen
+//! another server is restarted.
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;

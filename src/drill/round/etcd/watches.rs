@@ -1,4 +1,8 @@
 //! Follows the service's watches from member to member, by the members' own counts.
+//!
+//! If the failed member served a watch, the service must open one on another member before the heal, or receive events
+//! from a healthy member. In the `flap-` and `all-` rounds, any member will do, and so will a connection that outlasts
+//! the failure. One watch that resumes is enough.
 
 use std::collections::BTreeMap;
 use std::time::Instant;

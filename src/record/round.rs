@@ -36,6 +36,9 @@ pub(crate) struct RoundReport {
     /// Whether it had successes, but errors kept returning between them.
     pub(crate) partly_down: bool,
     /// For how long drill itself did not observe the client. The other times may be off by this much.
+    ///
+    /// It counts from the injection or, for a command that exits, from when drill chose the run to interrupt. It covers
+    /// the whole round in `no-fault`, and in a round that a pause left untested.
     pub(crate) paused_ms: f64,
     /// From the heal, or from the injection of a fault that is never healed. `None` if the client did not recover.
     pub(crate) recovery_ms: Option<f64>,

@@ -1,6 +1,7 @@
 """Starts the session process, and keeps forked children from holding its pipes open.
 
 A session heals its faults at EOF, which comes only when every copy of the pipe is closed.
+A child that C code forks without Python's fork hooks keeps its copy, so EOF does not heal the parent's faults.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 //!
 //! A process that really hung answers its pending requests as soon as it resumes. Under the fault, the process has
 //! already sent those replies, and they were dropped.
+//!
+//! The replies wait for TCP's next retransmission if the fault expires or flaps, or if playdead is killed. They also
+//! wait if the peer is remote and the rules are on a bridge or an IPv6 router.
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;

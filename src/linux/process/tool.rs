@@ -3,6 +3,9 @@
 //! The tool's exit ends the run, not EOF on its pipes, because a process that it leaves behind may keep them open. The
 //! output goes to pipes rather than files, because it may contain credentials. The user's COMMAND and other long-lived
 //! children do not belong here.
+//!
+//! A caller must never take a timeout to mean "not running". It may ignore a timeout if the query only supplies a name
+//! for a label or a hint.
 
 use std::fmt;
 use std::fs::File;

@@ -16,6 +16,9 @@
 //! Outgoing packets are forwarded to lo, which discards them, because Linux reports a drop to a local sender. A drop
 //! in output or postrouting fails UDP sends with `EPERM`. A drop in egress gives `ENOBUFS` with `IP_RECVERR`, and makes
 //! a connect fail before its SYN retransmissions would have timed out.
+//!
+//! With rules on the client, packets reach no router. So no router reports "packet too big", and traceroute may miss
+//! hops.
 
 mod bad_link;
 mod companion;

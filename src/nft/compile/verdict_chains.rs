@@ -1,4 +1,13 @@
 //! The chains that decide the fate of a packet to or from a peer, for each kind. All hooks share them.
+//!
+//! Known differences from the real failures:
+//! 
+//! - `hung-process`: if a dropped reply carried the ACK for a request, the client gets that ACK only after it
+//!   retransmits. If the process really dies, its connections stay silent until the heal.
+//! - `hung-process` and `hush`: another program that reuses one of the process's outgoing ports gets no replies.
+//! - `unreachable`: with rules on the client, the errors come from its own address. With rules on a router, a bridge or
+//!   an IPv6 peer, a fragmented ping gets no error, and the error for a fragmented UDP datagram quotes checksum 0.
+//! - `dead-host --connections open`: a new connection also hangs if it reuses an old source port.
 
 use super::super::key::{ACK, FIN, RST, SYN, URG};
 use super::super::value::{IcmpCode, Reject};
@@ -109,6 +118,7 @@ impl Compiler<'_> {
 
     /// The kernel drops a SYN when more connections wait for `accept` than the backlog allows (`tcp_conn_request`,
     /// `sk_acceptq_is_full`). The process still accepts connections, so the rules count those that would be waiting.
+    /// Unlike the real queue, the count is separate for each IP family, and a retransmitted SYN takes a second place.
     fn beyond_the_queue(&self, backlog: Option<u32>, drop: DropMethod) -> Vec<Rule> {
         let places = backlog.map_or(self.facts.accept_queue, |backlog| backlog.saturating_add(1));
         let of = |ip: Ip| {

@@ -9,6 +9,10 @@
 //! 4. resets the peer's end, unless the client rejects that segment.
 //!
 //! If the peer does not reply, the client is probed instead. It then receives segments that a real crash does not send.
+//!
+//! The reset discards the peer's unsent data. `unsent` delivers that data only if the rules are on the peer's host, no
+//! bridge or NAT is in between, and `pidfd_getfd` is allowed. Forged packets can differ from real ones in TTL, flow
+//! label, DF, IP ID and TOS.
 
 mod filter;
 mod forge;

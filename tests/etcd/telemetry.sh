@@ -64,6 +64,18 @@ test_only_a_step_that_needs_a_quorum_reads() {
   [ "$(members)" = quorum/passive ]
 }
 
+# The rules are on the observer and name only the client port, so the member's peer port still answers it.
+test_a_member_whose_client_port_fails_for_an_observer_is_silent_for_that_observer() {
+  add_host 4
+  echo 'nodes.client = { netns = "n4" }' >>nodes.toml
+  seen='select(.event == "member" and .node == "n1" and .from == "client" and .state == "silent")'
+  echo "jq -es 'any($seen)' out/events.jsonl" >is-recorded.sh
+  for kind in dead-process hung-process dead-host; do
+    run 'from = "client"' "fault = '$kind n1:2379 --node client'" 'wait.command = "sh is-recorded.sh"' \
+      'wait = { live = "n1", no-quorum = "n1", from = "client" }'
+  done
+}
+
 # An election needs at least the election timeout of 1 s, less the 100 ms since the last heartbeat.
 # tier: slow
 test_a_new_leader_is_not_dated_before_its_election() {

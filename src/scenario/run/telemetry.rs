@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use crate::cleanup::cancel::CancelToken;
-use crate::cluster::{Evidence, Snapshot, View};
+use crate::cluster::{Evidence, Live, Snapshot, View};
 use crate::record::{Event, HealthEvidence, MemberState, Observed, Record};
 use crate::scenario::context::ScenarioContext;
 use crate::scenario::file::Telemetry;
+
+const MIN_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) struct Watch<'a> {
     context: &'a ScenarioContext,
@@ -39,7 +41,7 @@ impl<'a> Watch<'a> {
 
     /// Polls until `stop` is cancelled. A health check in progress runs to completion unless a signal cancels the run.
     pub(in crate::scenario) fn run(mut self, stop: &CancelToken) -> Result<()> {
-        let every = self.config.every.0.max(Duration::from_millis(10));
+        let every = self.config.every.0.max(MIN_INTERVAL);
         while stop.sleep(every.saturating_sub(self.last_poll.elapsed())) {
             self.poll()?;
         }
@@ -94,8 +96,11 @@ impl<'a> Watch<'a> {
 }
 
 fn state(view: &View) -> MemberState {
+    // An observer's row shows what a client gets, and a client does not use the peer port.
+    let is_silent_for_clients = view.from.is_some() && view.answer.live == Live::PeerPort;
     match (view.quorum(), view.live()) {
         (Some(true), _) => MemberState::Quorum,
+        (Some(false), _) if is_silent_for_clients => MemberState::Silent,
         (_, Some(true)) => MemberState::Live,
         (None, None) => MemberState::Unknown,
         (Some(false), _) | (_, Some(false)) => MemberState::Silent,

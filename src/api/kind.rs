@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::fault::{self, Code, Loss, LossScope};
 
-/// The failure that a fault simulates. See `docs/do/faults.md`.
+/// The failure that a fault simulates. See `docs/look-up/options.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// The host lost power: all its traffic is dropped.

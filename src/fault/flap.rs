@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::time::MAX_DURATION;
+use super::time::{MAX_DURATION, MIN_DURATION};
 
 /// When a flapping fault is active. It starts active and ends inactive.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -34,14 +34,16 @@ pub struct Edge {
 }
 
 impl FlapSchedule {
+    pub(crate) const MAX_JITTER: u8 = 90;
+
     /// Applies the limits of the command line's options.
     pub(crate) fn check(&self) -> Result<(), String> {
-        let is_valid = |time: &Duration| (Duration::from_millis(1)..=MAX_DURATION).contains(time);
+        let is_valid = |time: &Duration| (MIN_DURATION..=MAX_DURATION).contains(time);
         if ![self.up, self.down].iter().chain(&self.total).all(is_valid) {
             return Err("a flap needs up and down times, and each of its times must be from 1ms to one year".into());
         }
-        if self.jitter > 90 {
-            return Err("the jitter of a flap must be from 0 to 90 percent".into());
+        if self.jitter > Self::MAX_JITTER {
+            return Err(format!("the jitter of a flap must be from 0 to {} percent", Self::MAX_JITTER));
         }
         if self.cycles == Some(0) {
             return Err("a flap needs at least one cycle".into());

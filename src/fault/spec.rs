@@ -65,13 +65,17 @@ impl Name {
     }
 }
 
+const MAX_NAME_BYTES: usize = 100;
+
 impl FromStr for Name {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_' || c == '.';
-        if text.is_empty() || text.len() > 100 || !text.chars().all(plain) {
-            return Err(format!("invalid fault name {text:?}; use 1 to 100 letters, digits, '-', '_' or '.'"));
+        if text.is_empty() || text.len() > MAX_NAME_BYTES || !text.chars().all(plain) {
+            return Err(format!(
+                "invalid fault name {text:?}; use 1 to {MAX_NAME_BYTES} letters, digits, '-', '_' or '.'"
+            ));
         }
         // `heal -x` would be parsed as an option.
         if text.starts_with('-') {

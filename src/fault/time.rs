@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 
+pub(super) const MIN_DURATION: Duration = Duration::from_millis(1);
 pub(super) const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
 
 /// Parses a duration of at least 1ms, such as `500ms`, `1.5s` or `1m30s`.
@@ -12,7 +13,7 @@ pub(super) const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
 /// Fails if [`pause`] does, or if the duration is too short.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let duration = pause(text)?;
-    if duration.as_millis() == 0 {
+    if duration < MIN_DURATION {
         return Err(format!("duration {text:?} is too short; the minimum is 1ms"));
     }
     Ok(duration)

@@ -13,7 +13,7 @@ fn run(arguments: &str) -> Output {
     command.output().unwrap()
 }
 
-fn stdout(arguments: &str) -> String {
+pub(crate) fn stdout(arguments: &str) -> String {
     let output = run(arguments);
     assert!(output.status.success(), "{arguments}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
@@ -31,7 +31,7 @@ fn descendants(path: &str) -> Vec<String> {
 }
 
 /// Includes the top level, as an empty string.
-fn subcommands() -> Vec<String> {
+pub(crate) fn subcommands() -> Vec<String> {
     let all = descendants("");
     for known in ["dead-host", "lab up", "generate man"] {
         assert!(all.iter().any(|path| path == known), "{known} is not in {all:?}");
@@ -46,7 +46,7 @@ fn listed_options(help: &str) -> Vec<&str> {
 }
 
 /// Reads a subcommand's long options from the Elvish completions, which also contain aliases and hidden options.
-fn accepted_options<'a>(completions: &'a str, path: &str) -> BTreeSet<&'a str> {
+pub(crate) fn accepted_options<'a>(completions: &'a str, path: &str) -> BTreeSet<&'a str> {
     let key = format!("&'{}'=", format!("playdead {path}").trim().replace(' ', ";"));
     let block = completions.lines().map(str::trim).skip_while(|line| !line.starts_with(&key)).skip(1);
     let candidates = block.map_while(|line| line.strip_prefix("cand ")?.split(' ').next());

@@ -3,5 +3,5 @@
 mod corpus;
 mod help;
 mod layers;
-mod links;
+mod manual;
 mod suggestions;

@@ -22,6 +22,7 @@ use crate::inject;
 
 const FILTERS: &str = "Traffic filters";
 const FLAPPING: &str = "Flapping";
+const MAX_BACKLOG: i64 = 65_535;
 
 const PEER_HELP: &str = "Hosts or processes that appear to fail, separated by spaces or commas.
 
@@ -192,8 +193,8 @@ pub(crate) struct CommitArgs {
     /// On its own, --for makes the kernel expire the fault, and playdead exits at once. Without --for, --hold or
     /// COMMAND, a fault lasts until `playdead heal`. Faults on remote nodes require one of the three.
     ///
-    /// With --hold or COMMAND, playdead itself heals the fault after this long, or earlier if either ends. COMMAND keeps
-    /// running after the fault is healed. The time counts from the injection.
+    /// With --hold or COMMAND, playdead itself heals the fault after this long, or earlier if either ends. COMMAND
+    /// keeps running after the fault is healed. The time counts from the injection.
     #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
     pub(crate) lease: Option<Duration>,
     /// Stay in the foreground and heal on exit (Ctrl-C).
@@ -344,7 +345,8 @@ pub(crate) struct FlapArgs {
     #[arg(help_heading = FLAPPING)]
     pub(crate) cycles: Option<u64>,
     /// Randomly vary --up and --down by up to this percentage (0 to 90).
-    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(0..=90), requires = "up")]
+    #[arg(long, value_name = "PERCENT", requires = "up")]
+    #[arg(value_parser = clap::value_parser!(u8).range(0..=i64::from(FlapSchedule::MAX_JITTER)))]
     #[arg(help_heading = FLAPPING, hide_short_help = true)]
     pub(crate) jitter: Option<u8>,
     /// Stands for the word `flap` before the kind.
@@ -378,8 +380,8 @@ pub(crate) struct CommandArgs {
     /// Exit with 3 if the fault affected no program or leaked traffic.
     ///
     /// This catches tests that pass without contacting the peer. Matched packets are hits only if a program caused or
-    /// noticed them (see docs/do/faults.md). Other programs count too, unless you add --scope. A leak is traffic that
-    /// passed despite the fault.
+    /// noticed them (see docs/understand/verdicts.md). Other programs count too, unless you add --scope. A leak is
+    /// traffic that passed despite the fault.
     ///
     /// A fault that ended early, e.g. because a node restarted, also fails. If playdead itself failed to keep the fault
     /// active, it exits with 3 even without this option. If COMMAND fails, its exit code takes precedence.
@@ -443,7 +445,7 @@ pub(crate) struct HungProcessArgs {
     ///
     /// Each address and port accepts N + 1 connections and drops further SYNs. The default is the remaining backlog of
     /// the listening socket if it is in the target namespace, and 4096 otherwise.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=65_535))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=MAX_BACKLOG))]
     pub(crate) backlog: Option<u32>,
     #[command(flatten)]
     pub(crate) fault: FaultArgs,

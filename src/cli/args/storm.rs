@@ -47,9 +47,10 @@ pub(crate) struct StormArgs {
     pub(crate) quiet_end: Duration,
     /// Exit with 3 if a network fault affected no program or leaked.
     ///
-    /// Hits are the traffic of programs, including the members' heartbeats (see docs/do/faults.md). A leak is traffic
-    /// that passed despite the fault. A fault that ended early also fails. The kinds kill and pause are not checked. In
-    /// a lab, COMMAND must also have a route to the members. If COMMAND fails, its exit code takes precedence.
+    /// Hits are the traffic of programs, including the members' heartbeats (see docs/understand/verdicts.md). A leak is
+    /// traffic that passed despite the fault. A fault that ended early also fails. The kinds kill and pause are not
+    /// checked. In a lab, COMMAND must also have a route to the members. If COMMAND fails, its exit code takes
+    /// precedence.
     #[arg(long)]
     pub(crate) require_hits: bool,
     /// Run COMMAND in this node's network namespace.

@@ -23,6 +23,7 @@ testkit::shell_modules!(
     drill_etcd,
     follower,
     guide,
+    json_fields,
     known_bugs,
     pasted_input,
     service_table,

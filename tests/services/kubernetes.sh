@@ -378,6 +378,7 @@ test_a_stateful_set_deadlocks_only_if_ordered_pods_need_a_quorum_to_be_ready() {
   [ "$(kubectl get pods -l app=etcd -o name)" = pod/etcd-0 ]
   [ "$(field etcd-0 .status.phase)" = Running ]
   is_unready etcd-0
+  shows '.deadlock | contains("OrderedReady")' quorum --kube sts/etcd
 
   step "a missing pod cannot be killed, but a restart passes over it"
   echo 'steps = [{ kill = "etcd-2" }]' >steps.toml

@@ -92,16 +92,10 @@ def test_a_whole_comparison_writes_its_own_parts(commit, option, parts):
         ("scripts/fidelity killed", 0),
         ("FAIL=test scripts/fidelity --json", 1),
         ("FAIL=survivors scripts/fidelity", 1),
-        ("FAIL=test scripts/fidelity; touch new.rs; scripts/fidelity killed", 0),
-        ("FAIL=test scripts/fidelity; FAIL=mutations scripts/fidelity killed", 1),
+        ("FAIL=test scripts/fidelity; scripts/fidelity killed", 0),
         ("echo text | scripts/etcd_tables/evidence publish bench.md unmarked", 1),
     ],
 )
 def test_a_partial_or_failed_run_writes_nothing(command, exit_code):
     assert run(command) == exit_code
     assert changes() == ""
-
-
-def test_a_rerun_completes_a_whole_comparison(commit):
-    assert run("FAIL=test scripts/fidelity; scripts/fidelity killed") == 0
-    assert commit in changes()

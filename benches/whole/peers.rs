@@ -86,9 +86,7 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     if nft_loads_ranges()? {
         sizes.push((Form::Range, 10_000, 5));
     } else {
-        eprintln!(
-            "bench: port ranges are NOT measured: this nft cannot load the baseline (see docs/look-up/limits.md)"
-        );
+        eprintln!("bench: port ranges are NOT measured: this nft cannot load the baseline");
     }
     if extent == Extent::Full {
         sizes.insert(3, (Form::Address, 100_000, 11));

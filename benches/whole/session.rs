@@ -1,6 +1,7 @@
 //! Faults in one `playdead session`: many at once, and one after another beside release 0.3.0.
 //!
-//! The baseline does not record which programs caused the hits. No ACK is pending here, so no cycle waits for one.
+//! The baseline does not record which programs caused the hits. An injection can wait for pending ACKs, but this
+//! benchmark has none.
 //!
 //! In a `dead-host` cycle, the rules that record hits make the nftables transaction about twice as large as the
 //! baseline's. The cycle also lists the TCP sockets three times, or twice with `require-hits: false`, as evidence for

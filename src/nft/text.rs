@@ -1,4 +1,4 @@
-//! The text form: what `nft -f` reads.
+//! Renders rules in nft's syntax.
 //!
 //! nft cannot load some of this text. Injection is not affected, because it does not use nft.
 

@@ -108,7 +108,7 @@ fn outcome(views: &[Observation], probe: Probe) -> &Outcome {
 }
 
 /// The process answers and its answers are dropped, so that a request may be acknowledged by its retransmission only: a
-/// difference that docs/evidence/fidelity.md names.
+/// difference that the header of `src/nft/compile/verdict_chains.rs` lists.
 #[track_caller]
 fn assert_hung(simulated: &[Observation], real: &[Observation]) {
     assert_alike("paused", &without(simulated, &[Probe::Writing]), &without(real, &[Probe::Writing]));

@@ -176,7 +176,7 @@ fn faults_look_like_real_failures(rig: &Rig, sidecar: &mut Session) {
     let unplugged = rig.watch(|| rig.machine.unplug("docker", "holder"));
     let outcomes = |seen: &[Observation]| seen.iter().map(|one| one.outcome.clone()).collect::<Vec<_>>();
     for client in 0..rig.clients.len() {
-        // The timing of ACKs differs, as docs/evidence/fidelity.md says.
+        // The timing of ACKs differs (see src/nft/compile/verdict_chains.rs).
         assert_eq!(outcomes(&hung[client]), outcomes(&paused[client]), "client {client}");
         assert_alike("killed", &dead[client], &killed[client]);
         // No cable carries loopback traffic.

@@ -12,7 +12,8 @@
 //!
 //! The last four bits select the queue of a device. Only a socket's tag keeps them, and they are 0 in all others.
 //!
-//! The tests imitate the rules of Tailscale, Calico, Cilium, kube-proxy, kubelet and Docker 28, and do not run them.
+//! The tests use imitations of the rules of Tailscale, Calico, Cilium, kube-proxy, kubelet and Docker 28. They do not
+//! run these programs.
 
 use super::super::element::Element;
 use super::{Key, Order, Set, Stmt};

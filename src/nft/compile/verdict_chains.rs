@@ -1,7 +1,7 @@
 //! The chains that decide the fate of a packet to or from a peer, for each kind. All hooks share them.
 //!
 //! Known differences from the real failures:
-//! 
+//!
 //! - `hung-process`: if a dropped reply carried the ACK for a request, the client gets that ACK only after it
 //!   retransmits. If the process really dies, its connections stay silent until the heal.
 //! - `hung-process` and `hush`: another program that reuses one of the process's outgoing ports gets no replies.

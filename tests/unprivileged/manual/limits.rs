@@ -62,6 +62,7 @@ const ROWS: &[(&str, &[&str])] = &[
 ];
 
 /// The value of a constant in [`ROWS`], or both ends if it is a range.
+/// The format is `FILE NAME [OPERATOR NUMBER]`, with `FILE` relative to `src`.
 fn values_of(constant: &str) -> Vec<u64> {
     let mut words = constant.splitn(3, ' ');
     let source = read(&path("src").join(words.next().unwrap()));

@@ -1,12 +1,12 @@
-//! Checks a fault's effect with counts that its rules do not produce. A *leak* is traffic that passed although the fault
-//! promised to stop it.
+//! Checks a fault's effect with counts that its rules do not produce. A *leak* is traffic that passed although the
+//! fault promised to stop it.
 //!
 //! A false alarm fails a sound test, so every step claims nothing where it cannot tell. The caller must make sure that
 //! the fault was active from the [`Baseline`] until the end of the check.
 //!
-//! The counts are those of TCP sockets in the target and, on a router or bridge, in up to 64 peers that are attached
-//! only to it by veths. A device's frames count only if the whole target is dead without exceptions and the device has
-//! no queue.
+//! The counts are those of TCP sockets in the target and, on a router or bridge, in the peers that are attached only to
+//! it by veths, if the fault has at most 64 peers. A device's frames count only if the whole target is dead without
+//! exceptions and the device has no queue.
 
 mod compare;
 mod counts;

@@ -1,6 +1,6 @@
 //! Waits until the client works, and until its work depends on the peer.
 //!
-//! If the client has no traffic with the peer, the local processes that it reaches over TCP, such as PgBouncer, count
+//! If the client has no traffic with the peer, the local processes that it reaches over TCP, such as `pgbouncer`, count
 //! as the client. Unix sockets are not followed, and `--scope` and `--jobs` disable this. A client that has chosen
 //! another server is restarted.
 

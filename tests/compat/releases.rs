@@ -58,6 +58,7 @@ fn faults_of_every_release_are_listed_renewed_and_healed() {
     check("27cbf08", "faults");
     check("2cadd90", "faults");
     check("f8d0fa19", "faults");
+    check("8a23b548", "faults");
 }
 
 #[testkit::slow_test]
@@ -80,6 +81,7 @@ fn scenarios_of_every_release_pass_and_their_records_keep_every_field() {
     check("27cbf08", "scenario");
     check("2cadd90", "scenario");
     check("f8d0fa19", "scenario");
+    check("8a23b548", "scenario");
 }
 
 #[testkit::slow_test]
@@ -157,7 +159,7 @@ fn this_controller_can_use_a_2cadd90_host() {
     check("2cadd90", "controller");
 }
 
-#[test]
+#[testkit::slow_test]
 fn command_lines_of_f8d0fa19_give_the_same_results() {
     check("f8d0fa19", "commands");
 }
@@ -172,37 +174,97 @@ fn a_lab_of_f8d0fa19_restarts_with_its_data_and_accepts_lists_and_roles() {
     check("f8d0fa19", "lab");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_fault_of_f8d0fa19_is_renewed_and_healed_with_its_companion() {
     check("f8d0fa19", "companion");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_scoped_fault_of_f8d0fa19_keeps_its_cgroup_until_it_is_healed() {
     check("f8d0fa19", "scope");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_process_fault_of_f8d0fa19_is_stale_after_a_restart() {
     check("f8d0fa19", "restart");
 }
 
-#[test]
+#[testkit::slow_test]
 fn servers_that_f8d0fa19_has_moved_keep_their_cgroups_and_tags_until_they_are_healed() {
     check("f8d0fa19", "moved");
 }
 
-#[test]
+#[testkit::slow_test]
 fn session_requests_of_f8d0fa19_get_the_same_replies() {
     check("f8d0fa19", "session");
 }
 
-#[test]
+#[testkit::slow_test]
 fn an_f8d0fa19_controller_can_use_this_host() {
     check("f8d0fa19", "host");
 }
 
-#[test]
+#[testkit::slow_test]
 fn this_controller_can_use_an_f8d0fa19_host() {
     check("f8d0fa19", "controller");
+}
+
+#[test]
+fn command_lines_of_8a23b548_give_the_same_results() {
+    check("8a23b548", "commands");
+}
+
+#[testkit::slow_test]
+fn strict_drills_of_8a23b548_give_the_same_results() {
+    check("8a23b548", "drills");
+}
+
+#[testkit::slow_test]
+fn a_lab_of_8a23b548_restarts_with_its_data_and_reports_its_etcd() {
+    check("8a23b548", "lab");
+}
+
+#[test]
+fn a_fault_of_8a23b548_is_renewed_and_healed_with_its_companion() {
+    check("8a23b548", "companion");
+}
+
+#[test]
+fn a_scoped_fault_of_8a23b548_keeps_its_cgroup_until_it_is_healed() {
+    check("8a23b548", "scope");
+}
+
+#[test]
+fn a_process_fault_of_8a23b548_is_stale_after_a_restart() {
+    check("8a23b548", "restart");
+}
+
+#[test]
+fn servers_that_8a23b548_has_moved_keep_their_cgroups_and_tags_until_they_are_healed() {
+    check("8a23b548", "moved");
+}
+
+#[test]
+fn session_requests_of_8a23b548_get_the_same_replies() {
+    check("8a23b548", "session");
+}
+
+#[test]
+fn an_8a23b548_controller_can_use_this_host() {
+    check("8a23b548", "host");
+}
+
+#[test]
+fn this_controller_can_use_an_8a23b548_host() {
+    check("8a23b548", "controller");
+}
+
+#[testkit::slow_test]
+fn etcd_drills_of_8a23b548_give_the_same_results() {
+    check("8a23b548", "etcd_drills");
+}
+
+#[testkit::slow_test]
+fn a_private_lab_of_8a23b548_restarts_with_its_data_and_is_selected_only_by_name() {
+    check("8a23b548", "private_lab");
 }

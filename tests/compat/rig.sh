@@ -85,12 +85,21 @@ check_commands() {
   has_no_tables
 }
 
-# The names of a drill's faults are random.
-check_drills() {
+# run_drills FILE: the names of a drill's faults and of its private lab are random.
+run_drills() {
   enter_own_cgroup
   # shellcheck source=/dev/null
-  source drills.sh 3>&1 | sed -E 's/drill-[0-9a-f]{8}/drill-HASH/g' >&3
+  source "$1" 3>&1 | sed -E 's/drill-[0-9a-f]{8}/drill-HASH/g' >&3
   has_no_tables
+}
+
+check_drills() { run_drills drills.sh; }
+
+# The member in n1 is the user's own cluster.
+check_etcd_drills() {
+  start_etcd 1 1
+  eventually etcdctl --endpoints 10.0.0.1:2379 endpoint health
+  run_drills etcd_drills.sh
 }
 
 # The subcommands that work for a user whom sudo allows only `playdead session`.
@@ -150,6 +159,23 @@ check_lab() {
   record quorum --lab lab --timeout 30s --json
   record lab down --purge --json
   source_optional lab.sh
+}
+
+# A private lab outlives its drill if the drill's guard is killed too. Commands must then select it only by its name.
+check_private_lab() {
+  local lab=private-drill-00000000
+  playdead lab up --lab $lab
+  playdead lab exec agent --lab $lab -- etcdctl --endpoints etcd1:2379 put key kept
+  playdead lab kill etcd1 --lab $lab
+  cp private-lab/hosts /etc/netns/$lab-etcd1/
+  cp private-lab/command /var/lib/playdead/$lab/etcd1/
+  record lab start etcd1 --lab $lab --json
+  eventually playdead lab exec agent --lab $lab -- etcdctl --endpoints etcd1:2379 endpoint health
+  [ "$(playdead lab exec agent --lab $lab -- etcdctl --endpoints etcd1:2379 get key --print-value-only)" = kept ]
+  # The nodes file would be selected before any lab.
+  rm playdead.toml
+  record quorum --json
+  record lab down --lab $lab --purge --json
 }
 
 # The release's scenario passes, and its record keeps every field. The order of the omitted events depends on timing.

@@ -1,0 +1,1 @@
+../f8d0fa19/control.sh

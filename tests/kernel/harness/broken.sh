@@ -37,3 +37,8 @@ sound_checks() {
   kill "$daemon_pid"
   eventually not kill -0 "$daemon_pid"
 }
+
+waits_for_its_reader() {
+  echo "line $((6 * 7))"
+  eventually rm "$TMPDIR/line-was-read"
+}

@@ -1,8 +1,9 @@
 //! A broken check in a shell test must fail, and say where it is.
 
-use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::{env, fs};
 
 use testkit::cli::{stdout_of, tool};
 use testkit::eventually;
@@ -63,6 +64,24 @@ fn only_a_function_that_runs_to_its_end_passes() {
     Script::new(FILE, "sound_checks").run();
     Script::new(FILE, "early_exit").try_run().unwrap_err();
     Script::new(FILE, "no_such_function").try_run().unwrap_err();
+}
+
+#[test]
+#[ignore = "not a test: the process whose output the next test reads"]
+fn waiting_process() {
+    Script::new(FILE, "waits_for_its_reader").run();
+}
+
+#[test]
+fn output_appears_before_the_test_ends() {
+    let mut command = Command::new(env::current_exe().unwrap());
+    command.args(["--ignored", "--nocapture", "harness::shell::waiting_process"]);
+    let mut waiting = command.stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(waiting.stderr.take().unwrap()).lines();
+
+    assert_eq!(lines.next().unwrap().unwrap(), "line 42");
+    fs::write(env::temp_dir().join("line-was-read"), "").unwrap();
+    assert!(waiting.wait().unwrap().success());
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! Runs a function of a shell file, with the checks of `script.sh`.
 
+use std::io::{self, BufRead, BufReader, PipeReader};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use std::{env, fs, thread};
@@ -17,6 +18,8 @@ const RUNNER: &str = "tests/kit/src/run.sh";
 const NEW_NAMESPACES: [&str; 6] = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
 const WITH_EMPTY_RUN: [&str; 4] = ["sh", "-ec", r#"mount -t tmpfs tmpfs /run; mkdir /run/netns; exec "$@""#, "sh"];
 const ABORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The last line that `run.sh` prints.
+const END_MARKER: &str = "the test ran to its end";
 
 /// One call of a shell function. The top level of its file runs first, as the set-up.
 pub struct Script {
@@ -43,7 +46,7 @@ impl Script {
         assert_passed(self.try_run());
     }
 
-    /// Like [`Self::run`], but returns the output of a failure.
+    /// Like [`Self::run`], but returns the failed checks.
     pub fn try_run(&self) -> Result<(), String> {
         self.call(Command::new("unshare").args(NEW_NAMESPACES).args(WITH_EMPTY_RUN), repository())
     }
@@ -81,18 +84,13 @@ impl Script {
         let checks = Report::new("failed-checks");
         let abort = Report::new("abort-reason");
         command.env("FAILED_CHECKS", &checks.0).env("ABORT_REASON", &abort.0);
-        let Output { status, stdout, stderr } = run_until_aborted(command, &abort);
+        let Ending { status, has_reached_end } = run_until_aborted(command, &abort);
         let failed_checks = checks.read() + &abort.read();
 
-        let stdout = String::from_utf8_lossy(&stdout);
-        if status.success() && failed_checks.is_empty() && stdout.contains("the test ran to its end\n") {
+        if status.success() && failed_checks.is_empty() && has_reached_end {
             return Ok(());
         }
-        Err(format!(
-            "{stdout}{}{failed_checks}{} did not pass ({status})",
-            String::from_utf8_lossy(&stderr),
-            self.function
-        ))
+        Err(format!("{failed_checks}{} did not pass ({status})", self.function))
     }
 }
 
@@ -117,13 +115,36 @@ impl Drop for Report {
     }
 }
 
-/// Like [`Command::output`], but kills the command once it has called `abort`, whatever it is waiting for.
-fn run_until_aborted(command: &mut Command, abort: &Report) -> Output {
-    command.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let child = command.spawn().unwrap();
+struct Ending {
+    status: ExitStatus,
+    has_reached_end: bool,
+}
+
+/// Prints each line at once, so that a test that times out has output. Returns whether the end marker was among them.
+fn print_output(output: PipeReader) -> bool {
+    let mut has_reached_end = false;
+    for line in BufReader::new(output).split(b'\n') {
+        let line = String::from_utf8_lossy(&line.unwrap()).into_owned();
+        eprintln!("{line}");
+        has_reached_end |= line.ends_with(END_MARKER);
+    }
+    has_reached_end
+}
+
+/// Kills the command once it has called `abort`, whatever it is waiting for.
+fn run_until_aborted(command: &mut Command, abort: &Report) -> Ending {
+    let (output, writer) = io::pipe().unwrap();
+    command.process_group(0).stdin(Stdio::null()).stdout(writer.try_clone().unwrap()).stderr(writer);
+    let mut child = command.spawn().unwrap();
+    // The pipe has no EOF while `command` holds its other end.
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+
     let group = Pid::from_raw(child.id().cast_signed());
     let (sender, receiver) = mpsc::channel();
-    thread::spawn(move || sender.send(child.wait_with_output().unwrap()));
+    thread::spawn(move || {
+        let has_reached_end = print_output(output);
+        sender.send(Ending { status: child.wait().unwrap(), has_reached_end })
+    });
 
     loop {
         match receiver.recv_timeout(ABORT_POLL_INTERVAL) {

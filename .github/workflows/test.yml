@@ -1,4 +1,4 @@
-# Runs all tests except Kubernetes. A self-hosted runner needs passwordless sudo and a kernel that passes `playdead doctor`.
+# Runs .ci/run without Kubernetes. A self-hosted runner needs passwordless sudo and a kernel that passes `playdead doctor`.
 name: test
 on: [push, pull_request]
 permissions:

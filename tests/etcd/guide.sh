@@ -141,7 +141,7 @@ test_commands_print_what_the_guide_shows() {
   check_guide
 }
 
-# tier: slow
+# tier: extra
 test_commands_print_the_same_with_etcd_3_5() {
   [[ -x $ETCD_3_5/etcd && -x $ETCD_3_5/etcdctl ]] ||
     fail "etcd 3.5 is not in $ETCD_3_5; run scripts/provision services, or scripts/test --all"

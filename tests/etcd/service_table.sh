@@ -38,7 +38,7 @@ test_bad_input_gets_one_line_and_exit_code_2() {
   refused 'cannot write to /dev/null' --out /dev/null
 }
 
-# tier: slow
+# tier: extra
 test_a_job_outlives_its_lock_in_a_drill_and_under_the_real_failure() {
   ln -s "$REPOSITORY/target/tools/etcd-trixie" target/tools
   ends 0 etcd_services --playdead "$PLAYDEAD" --program etcdctl-lock --round all-silent

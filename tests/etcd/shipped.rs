@@ -5,7 +5,7 @@ use std::path::Path;
 
 use testkit::scenarios::run_shipped;
 
-#[testkit::slow_test]
+#[testkit::extra_test]
 fn client_failover() {
     let summary = run_shipped("client-failover", 3);
     assert_eq!(summary.matches("| first answer after ").count(), 4, "{summary}");
@@ -22,33 +22,33 @@ fn minority_majority() {
     run_shipped("minority-majority", 3);
 }
 
-#[testkit::slow_test]
+#[testkit::extra_test]
 fn minority_majority_of_five() {
     run_shipped("minority-majority", 5);
 }
 
-#[testkit::slow_test]
+#[testkit::extra_test]
 fn one_way() {
     run_shipped("one-way", 3);
 }
 
-#[testkit::slow_test]
+#[testkit::extra_test]
 fn bridge() {
     run_shipped("bridge", 3);
 }
 
-#[testkit::slow_test]
+#[testkit::extra_test]
 fn ring() {
     run_shipped("ring", 5);
 }
 
-#[testkit::slow_test]
+#[testkit::extra_test]
 fn agent_alone() {
     let summary = run_shipped("agent-alone", 3);
     assert!(summary.contains(" failed, longest outage "), "{summary}");
 }
 
-#[testkit::slow_test]
+#[testkit::extra_test]
 fn power_cycle() {
     run_shipped("power-cycle", 3);
 }

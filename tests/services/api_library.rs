@@ -9,7 +9,7 @@ use testkit::{DEADLINE, eventually};
 
 use crate::rig::engines::Machine;
 
-#[test]
+#[testkit::extra_test]
 fn the_library_injects_in_containers_and_waits_for_their_quorum() {
     let machine = Machine::with(&["docker"]);
     machine.start_cluster("docker");

@@ -25,7 +25,7 @@ fn heal(container: &str, name: &str) -> Value {
     json!({ "do": "heal", "names": [name], "container": container })
 }
 
-#[test]
+#[testkit::extra_test]
 fn an_unprivileged_session_injects_in_containers_and_reports_their_restarts() {
     let machine = Machine::with(&["user", "docker"]);
     machine.start_cluster("docker");

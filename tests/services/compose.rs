@@ -243,7 +243,7 @@ fn a_compose_file_selects_only_its_project(project: &Project) {
     assert_eq!(project.faulty(), ["third-db-1"]);
 }
 
-#[test]
+#[testkit::extra_test]
 fn a_storm_kills_and_pauses_any_project_and_restores_it() {
     let project = shop();
     let machine = &project.machine;
@@ -375,7 +375,7 @@ fn roles_select_the_members_of_a_project_and_never_its_clients() {
     project.ends("quorum PROJECT", 0, &["initial cluster has 3 members, but only the 2"]);
 }
 
-#[test]
+#[testkit::extra_test]
 fn podman_kills_and_starts_the_containers_of_a_nodes_file_as_their_user() {
     let machine = Machine::with(&["user", "podman"]);
     machine.start("podman", "roots", "--network pdtest --restart always", "sleep infinity");

@@ -113,6 +113,7 @@ END
     'wait = { no-quorum = "e1", quorum = ["e2", "e3"], within = "60s" }'
 }
 
+# tier: extra
 test_one_image_runs_patroni_its_store_and_a_proxy_and_an_isolated_primary_fails_over() {
   cat >entrypoint.sh <<'END'
 case "${1-}" in

@@ -255,7 +255,7 @@ fn a_cluster_in_containers_of_docker_is_cut_by_name() {
     a_cluster_of_containers_is_cut_by_name("docker");
 }
 
-#[test]
+#[testkit::extra_test]
 fn a_cluster_in_containers_of_podman_is_cut_by_name() {
     a_cluster_of_containers_is_cut_by_name("podman");
 }

@@ -15,6 +15,7 @@ test_psycopg_hangs_despite_a_statement_timeout_until_it_has_a_deadline() {
   compare 1 2 "${without_timeout[@]}"
 }
 
+# tier: extra
 test_a_pool_hides_hung_threads_until_each_query_has_a_deadline() {
   use_postgres
   client() { echo "./pooled_client.py postgresql://postgres@10.0.0.$1"; }
@@ -27,6 +28,7 @@ test_a_pool_hides_hung_threads_until_each_query_has_a_deadline() {
     drill-default.json
 }
 
+# tier: extra
 test_a_web_service_leaves_requests_unanswered_until_it_has_timeouts() {
   use_postgres
   request_url=http://localhost:8000/orders
@@ -38,6 +40,7 @@ test_a_web_service_leaves_requests_unanswered_until_it_has_timeouts() {
 }
 
 # curl reports an error in time, but the service behind it still waits for the database.
+# tier: extra
 test_the_timeout_of_curl_does_not_hide_a_hung_web_service() {
   use_postgres
   start_server 1
@@ -50,6 +53,7 @@ test_the_timeout_of_curl_does_not_hide_a_hung_web_service() {
   jq -e '.rounds[1:] | all(.followed | length == 1)' drill-curl.json
 }
 
+# tier: extra
 test_requests_hangs_until_it_has_a_timeout() {
   server_port=8080
   start_server() { spawn "$1" http python3 -m http.server --protocol HTTP/1.1 --directory /run/bin 8080; }
@@ -75,6 +79,7 @@ test_go_reuses_a_forgotten_http2_connection_until_it_sends_pings() {
 }
 
 # Only followers fail, because a fault in the client's namespace causes no election.
+# tier: extra
 test_an_etcd_client_fails_over_from_a_silent_member_only_with_a_timeout() {
   # A follower that has just returned may lose the proposal that it forwards to the leader. etcd then fails the request
   # after 5 s plus two election timeouts, and the request itself may have been retransmitted late.
@@ -93,6 +98,7 @@ test_an_etcd_client_fails_over_from_a_silent_member_only_with_a_timeout() {
 }
 
 # redis/redis-py#1137
+# tier: extra
 test_a_redis_subscriber_misses_a_power_cycle_until_it_sends_pings() {
   server_port=6379
   is_ready() { redis-cli -h "10.0.0.$1" ping; }

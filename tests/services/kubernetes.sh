@@ -289,6 +289,7 @@ END
   session_reports_a_replaced_pod
 }
 
+# tier: extra
 test_the_daemonset_reaches_pods_on_other_nodes() {
   start_cluster 2
   # The scheduler only prefers to spread the pods.
@@ -339,6 +340,7 @@ test_the_daemonset_reaches_pods_on_other_nodes() {
   steps_delete_pods
 }
 
+# tier: extra
 test_a_stateful_set_deadlocks_only_if_ordered_pods_need_a_quorum_to_be_ready() {
   start_cluster 2
   deploy_daemonset

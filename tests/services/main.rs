@@ -1,4 +1,5 @@
-//! Tests that need container engines, an SSH server, servers other than etcd, Ansible or Go. `scripts/test --all` runs them.
+//! Tests that need container engines, an SSH server, servers other than etcd, Ansible or Go. `scripts/test --all` runs
+//! them, and `--slow` those that are not marked as extra.
 
 mod ansible;
 mod api_library;

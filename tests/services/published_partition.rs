@@ -250,7 +250,7 @@ fn partitions_cut_the_ports_that_docker_proxies() {
     assert!(flapped.status.success(), "{flapped:?}");
 }
 
-#[test]
+#[testkit::extra_test]
 fn partitions_cut_the_ports_that_podman_translates() {
     let machine = Machine::with(&["podman"]);
     let gateway = machine.done("podman network inspect --format {{range.Subnets}}{{.Gateway}}{{end}} pdtest");
@@ -264,7 +264,7 @@ fn partitions_cut_the_ports_that_podman_translates() {
     assert!(String::from_utf8_lossy(&planned.stdout).contains(&format!("{OUTSIDE}:8011")), "{planned:?}");
 }
 
-#[test]
+#[testkit::extra_test]
 fn partitions_cut_the_ports_that_rootless_podman_forwards() {
     let machine = Machine::with(&["user"]);
     machine.prepare_rootless();

@@ -40,7 +40,7 @@ fn a_scoped_fault_on_a_port_that_docker_publishes_spares_other_clients() {
     only_the_command_loses_redis("docker");
 }
 
-#[test]
+#[testkit::extra_test]
 fn a_scoped_fault_on_a_port_that_podman_publishes_spares_other_clients() {
     only_the_command_loses_redis("podman");
 }

@@ -104,7 +104,7 @@ fn injection(kind: &str) -> Value {
     injection
 }
 
-#[test]
+#[testkit::extra_test]
 fn the_recipe_fails_a_server_for_any_client_and_never_passes_an_untested_fault() {
     let rig = Rig::start();
     // Docker's default capabilities are not needed.

@@ -21,7 +21,7 @@ mod threads;
 mod tier;
 mod wait;
 
-pub use testkit_macros::{shell_modules, shell_tests, slow_test};
+pub use testkit_macros::{extra_test, shell_modules, shell_tests, slow_test};
 pub use threads::concurrently;
 pub use tier::Tier;
 pub use wait::{Attempt, DEADLINE, eventually, receive};

@@ -1,0 +1,25 @@
+# Every test except Kubernetes, including the extra tier that .ci/run leaves out.
+name: all-tests
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  all:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/setup
+      # GitHub's runners have only cgroup v2, on which the Kubernetes test cluster cannot start.
+      - run: scripts/test --all --no-kubernetes
+  # .ci/run gives the fresh system a copy of cargo-nextest. A new user's scripts/test has to install it.
+  fresh:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/setup
+      - run: scripts/test-fresh --install-nextest

@@ -4,5 +4,6 @@ mod cargo;
 mod files;
 mod profile;
 mod scratch;
+mod test_script;
 
 testkit::shell_modules!(action, download, vagrant);

@@ -1,0 +1,112 @@
+#!/usr/bin/env bash
+# scripts/test and .ci/run with the real nextest and its configuration, on a tiny crate. The argument is Cargo's path.
+
+PATH=${1%/*}:$PATH
+unset "${!NEXTEST@}" "${!__NEXTEST@}" "${!CARGO@}"
+export CARGO_HOME=/run/cargo
+
+mkdir -p /run/clone/{scripts,src} /run/clone/tests/{compat,etcd,fidelity,services,timing}
+cd /run/clone || exit
+cp -r "$REPOSITORY"/{.ci,.config} .
+cp -r "$REPOSITORY"/scripts/{isolate,test,testing} scripts
+for script in lint provision test-fresh; do ln -s /bin/true "scripts/$script"; done
+printf '[package]\nname = "playdead"\nedition = "2024"\n' >Cargo.toml
+echo 'fn main() {}' >src/main.rs
+touch src/lib.rs tests/{compat,etcd,fidelity,services,timing}/main.rs
+cargo generate-lockfile --offline
+
+# add_test BINARY MODULE::NAME COMMAND: the test runs the shell command, and adds its name to /run/started.
+add_test() {
+  cat >>"tests/$1/main.rs" <<END
+mod ${2%::*} {
+    #[test]
+    fn ${2#*::}() {
+        let status = std::process::Command::new("sh").args(["-c", r#"echo $2 >>/run/started; $3"#]).status();
+        assert!(status.unwrap().success(), "the assertion of $2\n{}", "details\n".repeat(500));
+    }
+}
+END
+}
+
+# starts 'NAME...' COMMAND...: the command passes, and starts exactly these tests.
+starts() {
+  : >/run/started
+  ends 0 "${@:2}"
+  [ "$(sort /run/started | xargs)" = "$1" ] || fail "${*:2} started $(xargs </run/started)"
+}
+
+# log_ends_with TEXT...: each text is in the last 100 lines of the file log.
+log_ends_with() {
+  ends 0 tail -n 100 log
+  says "$@"
+}
+
+selects_tiers() {
+  add_test etcd a::quick true
+  add_test etcd b::slow_tier true
+  add_test etcd c::extra_tier true
+  add_test services d::unmarked true
+  add_test services e::extra_tier true
+  add_test services kubernetes::unmarked true
+  ln -sf test scripts/test-fresh
+
+  starts 'a::quick' scripts/test
+  starts 'a::quick b::slow_tier d::unmarked kubernetes::unmarked' .ci/run
+  starts 'a::quick b::slow_tier c::extra_tier d::unmarked e::extra_tier' scripts/test --all --no-kubernetes
+  starts 'a::quick b::slow_tier c::extra_tier' scripts/test etcd
+}
+
+reports_failures() {
+  add_test etcd always::fails 'seq 1000; exit 1'
+  add_test etcd once::fails '! mkdir /run/failed'
+  add_test etcd once_more::passes true
+  add_test timing never::fails true
+
+  ends 100 sh -c 'scripts/test >log 2>&1'
+  log_ends_with 'the assertion of always::fails' 'the assertion of once::fails' 'test: FAILED after'
+  grep -E '^test: FAILED alone too .*: playdead::etcd always::fails$' log
+  grep -E '^test: passed alone .*: playdead::etcd once::fails$' log
+  [ "$(sort /run/started | xargs)" = 'always::fails always::fails never::fails once::fails once::fails once_more::passes' ]
+}
+
+reports_failures_after_an_interrupt() {
+  add_test services early::fails false
+  add_test timing late::slow_tier 'echo still waiting; touch /run/hanging; exec sleep infinity'
+
+  # A CI service signals only the script, and a terminal signals its process group.
+  for signal in 'TERM ' 'INT ' 'INT -' 'TERM -' 'HUP -'; do
+    rm -f /run/hanging /run/started
+    env --default-signal=INT setsid .ci/run >log 2>&1 &
+    DEADLINE=300 eventually test -e /run/hanging
+    # shellcheck disable=SC2086 # The signal's name and the PID are two arguments.
+    kill -$signal$!
+    code=0
+    wait $! || code=$?
+    [ $code = 130 ]
+
+    log_ends_with 'the assertion of early::fails' 'still waiting' 'test: interrupted after'
+    [ "$(grep -oE '^test: (interrupted|FAILED) after .*: .*' log | cut -d ' ' -f 2,7 | xargs)" = \
+      'interrupted late::slow_tier FAILED early::fails' ] || fail "$(tail -n 100 log)"
+    [ "$(wc -l </run/started)" = 2 ]
+    not pgrep 'sleep|nextest'
+    prints_nothing find "$TMPDIR" -name 'tmp.*' -prune
+  done
+}
+
+stops_after_a_failed_lint() {
+  add_test etcd a::quick true
+  add_test etcd b::slow_tier true
+  ln -sf test scripts/test-fresh
+  ln -sf /bin/false scripts/lint
+
+  ends 1 .ci/run
+  says 'lints: exit code 1'
+  [ ! -e /run/started ]
+
+  # clippy runs beside the quick tests.
+  rm scripts/lint
+  install /dev/stdin scripts/lint <<<$'#!/bin/sh\n[ "$1" = --no-clippy ] || { echo unused variable; exit 101; }'
+  ends 101 .ci/run
+  says 'unused variable'
+  [ "$(</run/started)" = a::quick ]
+}

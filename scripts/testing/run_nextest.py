@@ -20,9 +20,11 @@ from xml.etree import ElementTree
 INTERRUPTED = 130
 MAX_FAILURES = 5
 """More failures than this usually have one cause, and repeating them all would take too long."""
-LINES_FOR_ALL_FAILURES = 80
-LINES_FOR_OTHER_OUTPUT = 8
-"""The length of the excerpt for a repeated or an interrupted test."""
+REPEAT_SECONDS = 300
+"""No repetition starts after this time, because each test that hangs takes 10 minutes."""
+LINES_FOR_ALL_FAILURES = 50
+LINES_FOR_ALL_REPETITIONS = 20
+LINES_FOR_INTERRUPTED_TEST = 8
 MAX_LINE_LENGTH = 400
 
 
@@ -137,30 +139,41 @@ def report_failures(nextest: Nextest, results: list[Result]) -> list[Result]:
         if not result.has_failed:
             continue
         if nextest.was_cut_short(result):
-            print_result("interrupted", result, LINES_FOR_OTHER_OUTPUT)
+            print_result("interrupted", result, LINES_FOR_INTERRUPTED_TEST)
         else:
             failures.append(result)
 
     shown = failures[:MAX_FAILURES]
     for failure in shown:
-        print_result("FAILED", failure, LINES_FOR_ALL_FAILURES // max(len(shown), 2))
+        print_result("FAILED", failure, LINES_FOR_ALL_FAILURES // len(shown))
     if len(failures) > len(shown):
         say(f"these are the first {len(shown)} of {len(failures)} failures")
     return shown
 
 
-def repeat_alone(nextest: Nextest, failure: Result) -> None:
-    say(f"repeating alone: {failure}")
+def repeat_alone(nextest: Nextest, failure: Result, excerpt_length: int) -> None:
     run = nextest.run(["--filterset", f"binary_id(={failure.binary}) & test(={failure.name})"], is_quiet=True)
     if nextest.interrupted_at is not None:
         return
 
     if not run.results:
-        say(f"cannot repeat the test: nextest exited with {run.status}")
+        say(f"cannot repeat {failure}: nextest exited with {run.status}")
     elif run.results[0].has_failed:
-        print_result("FAILED alone too", run.results[0], LINES_FOR_OTHER_OUTPUT)
+        print_result("FAILED alone too", run.results[0], excerpt_length)
     else:
         say(f"passed alone after {run.results[0].seconds:.0f} s, but the run still fails: {failure}")
+
+
+def repeat_failures(nextest: Nextest, failures: list[Result]) -> None:
+    say("repeating each failed test alone")
+    deadline = time.monotonic() + REPEAT_SECONDS
+    for failure in failures:
+        if nextest.interrupted_at is not None:
+            return
+        if time.monotonic() < deadline:
+            repeat_alone(nextest, failure, LINES_FOR_ALL_REPETITIONS // len(failures))
+        else:
+            say(f"no time to repeat {failure}")
 
 
 def main() -> int:
@@ -173,9 +186,8 @@ def main() -> int:
     nextest = Nextest(options.work)
     run = nextest.run(options.arguments)
     failures = report_failures(nextest, run.results)
-    for failure in failures:
-        if options.repeat_failures and nextest.interrupted_at is None:
-            repeat_alone(nextest, failure)
+    if failures and options.repeat_failures and nextest.interrupted_at is None:
+        repeat_failures(nextest, failures)
 
     if nextest.interrupted_at is not None:
         return INTERRUPTED

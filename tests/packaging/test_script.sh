@@ -71,10 +71,12 @@ reports_failures() {
 
 reports_failures_after_an_interrupt() {
   add_test services early::fails false
-  add_test timing late::slow_tier 'echo still waiting; touch /run/hanging; exec sleep infinity'
+  add_test timing late::slow_tier \
+    'echo still waiting; for i in $(seq 20); do setsid -f sleep 999; done; touch /run/hanging; exec sleep infinity'
 
   # A CI service signals only the script, and a terminal signals its process group.
   for signal in 'TERM ' 'INT ' 'INT -' 'TERM -' 'HUP -'; do
+    echo "kill -${signal}PID"
     rm -f /run/hanging /run/started
     env --default-signal=INT setsid .ci/run >log 2>&1 &
     DEADLINE=300 eventually test -e /run/hanging

@@ -11,7 +11,7 @@ done
 END
 cat >request <<'END'
 value=$(date +%s%N)
-etcdctl put k "$value" || exit
+until etcdctl put k "$value"; do sleep 0.1; done
 until grep -qF "$(printf %s "$value" | base64)" "$PLAYDEAD_WORK/events"; do sleep 0.1; done
 END
 

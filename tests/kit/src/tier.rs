@@ -1,4 +1,4 @@
-//! The tier of a test that is generated at run time. Other tests use `#[slow_test]` or the line `# tier: slow`.
+//! The tier of a test that is generated at run time. Other tests use an attribute or a line `# tier: NAME`.
 
 #[derive(Clone, Copy)]
 pub enum Tier {

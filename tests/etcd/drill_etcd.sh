@@ -169,7 +169,7 @@ test_a_helper_in_the_start_script_does_not_fail_over_for_the_service() {
 }
 
 # etcdctl keeps its connection to the isolated member, and its last frame there gets no reply.
-# tier: slow
+# tier: extra
 test_the_lease_of_etcdctl_moves_away_from_a_member_without_a_quorum() {
   drill 0 --etcd --max-gap 12s --kinds no-quorum -- \
     sh -c 'exec etcdctl lease keep-alive "$(etcdctl lease grant 9 | cut -d" " -f2)"'

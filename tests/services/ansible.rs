@@ -79,7 +79,7 @@ fn the_playbook_cuts_three_hosts_at_one_instant_and_the_lease_heals() {
     eventually("the lease has ended", || hosts.connects("a", "b").is_ok() && hosts.connects("c", "a").is_ok());
 }
 
-#[test]
+#[testkit::extra_test]
 fn if_one_host_refuses_or_fails_nothing_is_left_on_the_others() {
     let hosts = Hosts::up();
     let at_c = format!("--netns {}", hosts.ns("c"));
@@ -97,7 +97,7 @@ fn if_one_host_refuses_or_fails_nothing_is_left_on_the_others() {
     assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""], "{said}");
 }
 
-#[test]
+#[testkit::extra_test]
 fn a_task_says_what_it_changes_and_changes_nothing_in_check_mode() {
     let hosts = Hosts::up();
     let _listening = hosts.listen(&THREE);

@@ -108,7 +108,7 @@ fn shop() -> Project {
     project
 }
 
-#[test]
+#[testkit::extra_test]
 fn containers_and_projects_are_selected_by_name() {
     let project = shop();
     a_target_without_a_peer_fails_itself(&project);
@@ -324,7 +324,7 @@ services:
     )
 }
 
-#[test]
+#[testkit::extra_test]
 fn roles_select_the_members_of_a_project_and_never_its_clients() {
     let project = Project::up(&["user", "docker"], &etcd_project());
     let machine = &project.machine;

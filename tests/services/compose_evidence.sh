@@ -52,6 +52,7 @@ END
   becomes "^a:yes/yes b:no/no c:yes/yes" --compose .
 }
 
+# tier: extra
 test_scripts_hide_the_roles_of_a_sentinel_project_until_its_processes_show_them() {
   cat >start <<'END'
 case $ROLE in
@@ -77,6 +78,7 @@ END
   says "sides: master | sentinel-1, sentinel-2; connected to both sides: app" "node replica" "node sentinel-3"
 }
 
+# tier: extra
 test_members_on_the_host_network_have_a_port_each() {
   for i in 1 2 3; do
     printf '%s\n' tickTime=500 initLimit=50 syncLimit=10 "clientPort=218$i" admin.enableServer=false dataDir=/tmp \

@@ -13,7 +13,7 @@ fn assert_ends(machine: &Machine, line: &str, code: i32, expected: &str) {
     assert!(output.status.code() == Some(code) && text.contains(expected), "{line}: {}: {text}", output.status);
 }
 
-#[test]
+#[testkit::extra_test]
 fn verdicts_follow_containers_through_stops_and_restarts() {
     let machine = Machine::with(&["docker"]);
     machine.start_cluster("docker");

@@ -260,7 +260,7 @@ fn a_cluster_in_containers_of_podman_is_cut_by_name() {
     a_cluster_of_containers_is_cut_by_name("podman");
 }
 
-#[test]
+#[testkit::extra_test]
 fn a_container_is_called_by_its_name_or_id_and_whatever_is_unclear_is_told() {
     let machine = Machine::with(&["docker", "podman"]);
     for engine in ["docker", "podman"] {

@@ -14,7 +14,7 @@ fn assert_ends(output: &Output, code: i32, expected: &str) -> String {
     text
 }
 
-#[test]
+#[testkit::extra_test]
 fn under_sudo_a_missing_container_is_missing_unless_an_engine_cannot_be_queried() {
     let machine = Machine::with(&["user", "docker", "podman"]);
     let shell = |script: &str| assert_ends(&machine.command("sh").args(["-ec", script]).output().unwrap(), 0, "");

@@ -105,9 +105,9 @@ stops_after_a_failed_lint() {
   says 'lints: exit code 1'
   [ ! -e /run/started ]
 
-  # clippy runs beside the quick tests.
+  # The slow lints run beside the quick tests.
   rm scripts/lint
-  install /dev/stdin scripts/lint <<<$'#!/bin/sh\n[ "$1" = --no-clippy ] || { echo unused variable; exit 101; }'
+  install /dev/stdin scripts/lint <<<$'#!/bin/sh\n[ "$1" = --only-fast ] || { echo unused variable; exit 101; }'
   ends 101 .ci/run
   says 'unused variable'
   [ "$(</run/started)" = a::quick ]

@@ -86,7 +86,7 @@ reports_failures_after_an_interrupt() {
     wait $! || code=$?
     [ $code = 130 ]
 
-    log_ends_with 'the assertion of early::fails' 'still waiting' 'test: interrupted after'
+    log_ends_with 'the assertion of early::fails' 'still waiting' 'test: interrupted after' 'slow tests: interrupted'
     [ "$(grep -oE '^test: (interrupted|FAILED) after .*: .*' log | cut -d ' ' -f 2,7 | xargs)" = \
       'interrupted late::slow_tier FAILED early::fails' ] || fail "$(tail -n 100 log)"
     [ "$(wc -l </run/started)" = 2 ]

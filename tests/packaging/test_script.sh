@@ -54,6 +54,7 @@ selects_tiers() {
   starts 'a::quick b::slow_tier d::unmarked kubernetes::unmarked' .ci/run
   starts 'a::quick b::slow_tier c::extra_tier d::unmarked e::extra_tier' scripts/test --all --no-kubernetes
   starts 'a::quick b::slow_tier c::extra_tier' scripts/test etcd
+  starts 'a::quick' scripts/test etcd -- --skip _tier
 }
 
 reports_failures() {

@@ -50,7 +50,7 @@ pub(super) fn has_noticed_before_close(fault: &Fault, at_start: &Socket, last: &
 }
 
 /// Whether the fault sends the clients a FIN or an RST when it begins.
-pub(super) fn closes_clients(fault: &Fault) -> bool {
+fn closes_clients(fault: &Fault) -> bool {
     matches!(fault.kind, Kind::DeadProcess(OpenConnections::Fin | OpenConnections::Reset)) && fault.direction.from()
 }
 

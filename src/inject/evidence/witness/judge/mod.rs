@@ -38,8 +38,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
 use std::time::Instant;
 
+use self::closes::has_noticed_before_close;
 pub(super) use self::closes::{EndedClient, has_read_eof};
-use self::closes::{closes_clients, has_noticed_before_close};
 pub(super) use self::finished::BeforeHeal;
 pub(super) use self::flow::Flow;
 pub(in crate::inject) use self::input::{Activity, Recording};
@@ -84,11 +84,9 @@ impl Observations<'_> {
         inodes
     }
 
-    /// The cookies of the connections that the fault has closed, and whose sockets no longer seem to exist.
+    /// The cookies of the clients' sockets that no longer seem to exist. The kernel may not have reported their last
+    /// states yet.
     pub(super) fn vanished_cookies(&self) -> Vec<u64> {
-        if !closes_clients(self.fault) {
-            return Vec::new();
-        }
         let unlisted = self.ended_clients().into_iter().filter(|flow| self.end.sockets.get(*flow).is_none());
         let sockets = unlisted.filter_map(|flow| self.start.sockets.get(flow));
         sockets.filter(|socket| !self.end.processes.contains_key(&socket.inode)).map(|socket| socket.cookie).collect()

@@ -269,13 +269,23 @@ impl Case {
         self.observations(&end).relevant_inodes().len()
     }
 
-    /// Lists the witnesses: a program, a host, or `local` for an unknown program in the target. A program that counts
-    /// only once it notices a close has a question mark, and `(close)` is for a suppressed close as the only evidence.
-    pub(super) fn judge(mut self) -> String {
+    fn read_with_processes(&mut self) -> AtEnd {
         let mut end = self.read();
         self.still_held.extend(self.start.receivers.values());
         self.still_held.extend(self.after.iter().map(|socket| socket.inode));
         end.processes = find_processes(&self.observations(&end).relevant_inodes() & &self.still_held);
+        end
+    }
+
+    pub(super) fn vanished_cookies(mut self) -> Vec<u64> {
+        let end = self.read_with_processes();
+        self.observations(&end).vanished_cookies()
+    }
+
+    /// Lists the witnesses: a program, a host, or `local` for an unknown program in the target. A program that counts
+    /// only once it notices a close has a question mark, and `(close)` is for a suppressed close as the only evidence.
+    pub(super) fn judge(mut self) -> String {
+        let end = self.read_with_processes();
         let judgement = self.observations(&end).judge();
 
         let mut names = Vec::new();

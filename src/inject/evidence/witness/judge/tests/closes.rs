@@ -3,6 +3,8 @@
 use std::collections::HashSet;
 
 use super::case::{Holder, client, in_state, orphan, process_of, server, socket};
+use super::{DEAD_PROCESS, HUNG, on_client};
+use crate::fault::Kind;
 use crate::inject::evidence::witness::judge::{EndedClient, has_read_eof};
 use crate::linux::net::ended_socket::EndedSocket;
 use crate::linux::netlink::sockets::Socket;
@@ -22,6 +24,16 @@ fn a_close_shows_in_the_descriptors() {
     let second = socket(Holder::Client, "10.0.0.1:40001>10.0.0.2:80");
     with_pool.connections.insert(second.inode, second);
     assert!(with_pool.has_closed_any(&[client().inode].into()));
+}
+
+/// A keepalive can time out under a fault that closes no connection.
+#[test]
+fn the_last_state_of_a_vanished_socket_is_awaited() {
+    for kind in [DEAD_PROCESS, Kind::DeadHost, HUNG] {
+        assert_eq!(on_client(kind).before(client()).vanished_cookies(), [client().cookie], "{kind:?}");
+        assert!(on_client(kind).throughout(client()).vanished_cookies().is_empty(), "{kind:?}, still open");
+        assert!(on_client(kind).reset(client()).vanished_cookies().is_empty(), "{kind:?}, still held");
+    }
 }
 
 #[test]

@@ -36,7 +36,8 @@ test_a_sound_run_prints_the_fault_and_the_verdict() {
       is_sound $fault $where -- sh -c "$client"
     done
   done
-  is_sound dead-host 10.0.0.2 --for 100ms -- sh -c "$client"
+  # The fault expires while the client waits.
+  is_sound dead-host 10.0.0.2 --for 2s -- sh -c 'timeout 3 redis-cli -h 10.0.0.2 ping >/dev/null 2>&1; true'
 }
 
 test_a_difference_from_the_real_failure_is_printed_only_after_a_failure_or_on_request() {

@@ -118,6 +118,11 @@ def read_end(connection):
         assert connection.recv(100) == b""
 
 
+def read_and_close(connection, replies):
+    with connection:
+        replies.append(connection.recv(100))
+
+
 def wait(seconds=0.5):
     """Long enough for a retransmission."""
     time.sleep(seconds)

@@ -382,12 +382,15 @@ test_hush_counts_a_stopped_servers_fin_only_if_the_client_has_waited() {
   for n in 1 2 3; do ip -n n$n addr add fd00::$n/64 dev eth0 nodad; done
   program 2 server
   program 1 client
+  # A close more than 50 ms after the reply is a hit, so the client closes in a high-priority thread.
+  tell client 'os.nice(-20)'
   closes() {
     # The client finishes its request, before or after the server's close.
     stop_server_after 3 'wait(0.1); c.close()' 'read_end(a); a.close()' pass
     stop_server_after 3 pass 'a.shutdown(socket.SHUT_WR)' 'c.send(b"bye", socket.MSG_MORE); c.close()'
     tell server 'a.close()'
-    stop_server_after 3 pass 'a.send(b"reply", socket.MSG_MORE); a.close()' 'assert c.recv(9) == b"reply"; c.close()'
+    stop_server_after 3 'replies = []; thread = in_background(read_and_close, c, replies)' \
+      'a.send(b"reply", socket.MSG_MORE); a.close()' 'thread.join(); assert replies == [b"reply"]'
 
     # It gives up, or is still waiting.
     stop_server_after 0 pass 'a.close()' 'wait(0.2); c.close()'

@@ -7,6 +7,7 @@ during the repetition.
 
 import argparse
 import json
+import re
 import signal
 import subprocess
 import sys
@@ -26,6 +27,11 @@ LINES_FOR_ALL_FAILURES = 50
 LINES_FOR_ALL_REPETITIONS = 20
 LINES_FOR_INTERRUPTED_TEST = 8
 MAX_LINE_LENGTH = 400
+HARNESS_LINES = re.compile(
+    r"^(running 1 test|test \S+ \.\.\. FAILED|failures:(\n    \S+)?|test result: .*|note: run with `RUST_BACKTRACE.*)$",
+    re.MULTILINE,
+)
+"""Rust's test harness prints these for every failure. They would push other failures out of the end of the log."""
 
 
 @dataclass
@@ -113,7 +119,7 @@ class Nextest:
 
 def excerpt(output: str, length: int) -> list[str]:
     """The last lines. An assertion's message can be long, so its first lines are kept too."""
-    lines = [line for line in output.splitlines() if line.strip()]
+    lines = [line for line in HARNESS_LINES.sub("", output).splitlines() if line.strip()]
     if len(lines) <= length:
         return lines
 

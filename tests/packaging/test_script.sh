@@ -67,6 +67,8 @@ reports_failures() {
   log_ends_with 'the assertion of always::fails' 'the assertion of once::fails' 'test: FAILED after'
   grep -E '^test: FAILED alone too .*: playdead::etcd always::fails$' log
   grep -E '^test: passed alone .*: playdead::etcd once::fails$' log
+  sed -n '/^test: FAILED after/,$p' log >excerpts
+  not grep -E 'running 1 test|FAILED$|failures:|test result:|note: run with' excerpts
   [ "$(sort /run/started | xargs)" = 'always::fails always::fails never::fails once::fails once::fails once_more::passes' ]
 }
 

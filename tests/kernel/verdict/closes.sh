@@ -105,3 +105,17 @@ test_a_client_whose_keepalives_time_out_counts() {
     release
   done
 }
+
+# tier: slow
+test_an_idle_client_that_closes_before_its_keepalives_time_out_is_no_hit() {
+  client_and_server
+  ip netns exec n1 sysctl -q net.ipv4.tcp_keepalive_{time=1,intvl=1,probes=100}
+  for where in '--netns n2' '--netns n1'; do
+    tell client "pool = closed, aborted, unread = [connect('10.0.0.2') for _ in range(3)]"
+    tell client 'unread.send(b"ping"); select.select([unread], [], [])'
+    tell client 'for c in pool: c.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)'
+    hold_here dead-host 10.0.0.2:80
+    tell client 'wait(2); closed.close(); abort(aborted); unread.close()'
+    is_untested
+  done
+}

@@ -34,8 +34,9 @@ pub(crate) fn has_read_eof(socket: &Socket) -> bool {
 
 /// Whether a program had noticed the fault when it closed its socket. `last` is the socket's state after that.
 pub(super) fn has_noticed_before_close(fault: &Fault, at_start: &Socket, last: &Socket) -> bool {
-    // The kernel has given up on its keepalives, or one of them was answered by a reset.
-    if last.state == TcpState::Closed && last.unanswered_probes > 0 {
+    // The kernel has given up on its keepalives, or one of them was answered by a reset. A program's own close
+    // leaves the same state if there is unread data, because the kernel then resets the connection.
+    if last.state == TcpState::Closed && last.unanswered_probes > 0 && last.unread == 0 {
         return true;
     }
     if !closes_clients(fault) {

@@ -343,6 +343,7 @@ fn a_clients_own_close_is_a_hit_only_if_it_awaits_the_answer_or_has_noticed_the_
         ("it then misses the server's close", dead_host().throughout(half_closed).close(FROM_SERVER), "client"),
         ("the kernel has given up on keepalives", closes(Kind::DeadHost).destroyed(with_probes), "client"),
         ("it exits before that", closes(Kind::DeadHost).after(orphan(FinWait1, with_probes)), NONE),
+        ("the same, with unread data", closes(Kind::DeadHost).destroyed(Socket { unread: 1, ..with_probes }), NONE),
         ("it has read the fault's FIN", closes(DEAD_PROCESS).destroyed(received(1, client())), "client"),
         (
             "the same, while its FIN is on the way",

@@ -199,7 +199,7 @@ impl Mesh {
     }
 }
 
-#[test]
+#[testkit::extra_test]
 fn partitions_cut_the_ports_that_docker_proxies() {
     let machine = Machine::with(&["docker"]);
     machine.done("docker network rm pdtest");

@@ -66,7 +66,7 @@ impl Rootless {
     }
 }
 
-#[test]
+#[testkit::extra_test]
 fn a_fault_in_a_rootless_container_affects_its_published_port_or_names_one_that_does() {
     let rootless = Rootless::start();
     let (machine, sudo) = (&rootless.machine, &rootless.machine.playdead_under_sudo());

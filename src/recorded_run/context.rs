@@ -116,7 +116,7 @@ pub(super) fn add_commit_results(events: &mut [Event], injected: &Injected) {
 
             let commit = part.commit.as_ref();
             document["took_ms"] = json!(commit.map(|commit| commit.took.as_secs_f64() * 1e3));
-            document["connections_ended"] = json!(commit.map(|commit| commit.closed.ended));
+            document["connections_ended"] = json!(commit.map(|commit| commit.closed.of_programs()));
             document["replaced"] =
                 json!(commit.map(|commit| commit.replaced.iter().map(|(name, _)| name).collect::<Vec<_>>()));
         }

@@ -119,7 +119,7 @@ fn part_document((part, commit): (&InjectedPart, &CommitResult)) -> Value {
     document["lease_ms"] = part.fault.lifetime.lease_ms().into();
     document["held"] = (part.fault.lifetime == Lifetime::Held).into();
     document["took_ms"] = (commit.took.as_secs_f64() * 1e3).into();
-    document["connections_ended"] = commit.closed.ended.into();
+    document["connections_ended"] = commit.closed.of_programs().into();
     document["replaced"] = commit.replaced.iter().map(|(name, _)| name.to_string()).collect();
     document
 }

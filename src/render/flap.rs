@@ -80,7 +80,7 @@ pub(crate) fn document(name: &str, report: &FlapReport, schedule: &FlapSchedule)
         "late_ms": late(report.late()),
         "timer_ms": late(report.timer()),
         "drift_ms": report.drift_ms(),
-        "connections_ended": report.closed.ended,
+        "connections_ended": report.closed.of_programs(),
         "places": report.hits.iter().map(place).collect::<Vec<_>>(),
     })
 }

@@ -116,3 +116,16 @@ test_they_do_not_count_outside_a_scenario_either() {
     playdead quorum --nodes nodes.toml --from n1
   says 'matched no packets'
 }
+
+# tier: slow
+test_a_check_in_progress_is_not_among_the_closed_connections() {
+  use_prefix 10.0.0.
+  # The stopped server keeps both requests waiting.
+  signal STOP 2
+  playdead quorum --nodes nodes.toml --timeout 1m &
+  curl -s 10.0.0.2 &
+  is_connected() { ip netns exec n2 ss -Htn state established "sport = 80 and $1" | grep .; }
+  eventually is_connected 'dport >= 62500'
+  eventually is_connected 'dst 10.0.0.254 and dport < 62500'
+  playdead dead-process 10.0.0.2:80 --netns n2 --json | jq -e '.faults[0].connections_ended == 1'
+}

@@ -24,9 +24,14 @@ pub(crate) struct Closed {
 }
 
 impl Closed {
+    /// The number of closed connections, without those of health checks that happened to be in progress.
+    pub(crate) fn of_programs(&self) -> usize {
+        self.ended.saturating_sub(self.health_checks)
+    }
+
     /// The number of FINs and RSTs that were sent to programs. `rebooted` sends clients nothing.
     pub(in crate::inject) fn forged_closes(&self, kind: Kind) -> u64 {
-        if kind == Kind::Rebooted { 0 } else { self.ended.saturating_sub(self.health_checks) as u64 }
+        if kind == Kind::Rebooted { 0 } else { self.of_programs() as u64 }
     }
 
     pub(super) fn count(&mut self, fault: &Fault, ending: &Ending, result: CloseResult) {
@@ -93,7 +98,7 @@ fn connections(count: usize) -> Option<String> {
 
 impl fmt::Display for Closed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.ended {
+        match self.of_programs() {
             0 => Ok(()),
             1 => f.write_str(", 1 open connection closed"),
             ended => write!(f, ", {ended} open connections closed"),

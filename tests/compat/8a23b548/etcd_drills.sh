@@ -9,13 +9,15 @@ while sleep 0.1; do
   done
 done
 END
-cat >request <<'END'
+cat >write-and-wait <<'END'
 value=$(date +%s%N)
 until etcdctl put k "$value"; do sleep 0.1; done
 until grep -qF "$(printf %s "$value" | base64)" "$PLAYDEAD_WORK/events"; do sleep 0.1; done
 END
+# A request that ran until --max-gap would sometimes add a second reason, because the gap reaches that limit just before.
+echo 'timeout --foreground 7 sh write-and-wait' >request
 
-# A failed round's other fields depend on whether a request reaches its own limit before the round ends.
+# A failed round's other fields depend on timing.
 record_failure() {
   record "$@" 3>&1 | jq -cn 'input | .stdout.rounds[] |=
     {kind, result, reasons, hint, members, members_in_use, each_second, summary, failover_ms, failed_check}' >&3

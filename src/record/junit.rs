@@ -26,10 +26,10 @@ pub(super) fn junit(story: &Story, outputs: &HashMap<String, Arc<str>>) -> Resul
         suite.add_test_case(case);
     };
     for step in &story.steps {
-        let status = match step.failed {
+        let status = match step.reason() {
             _ if step.end.is_none() => status(RunResult::Interrupted, "the step did not finish"),
             None => TestCaseStatus::success(),
-            Some(why) => status(RunResult::Unmet, why),
+            Some(why) => status(RunResult::Unmet, &why),
         };
         let took = story.duration(step).unwrap_or_default();
         // The step's observations, followed by its command's output.

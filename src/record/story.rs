@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::event::{Event, HealthEvidence, MemberState, RunResult, Stamped};
+use super::round::{RoundReport, RoundResult};
 
 /// All times are milliseconds since the start.
 #[derive(Default)]
@@ -98,6 +99,25 @@ pub(crate) fn background_failure(step: &str, name: &str, reason: &str) -> String
 impl Step<'_> {
     pub(super) fn has_failed(&self) -> bool {
         self.failed.is_some() || self.failed_command.is_some()
+    }
+
+    /// The report of a drill's round.
+    pub(super) fn round(&self) -> Option<&RoundReport> {
+        self.events.iter().find_map(|event| match event {
+            Event::Round(report) => Some(&**report),
+            _ => None,
+        })
+    }
+
+    /// An untested round also counts as a failed step, but it has found no defect.
+    pub(super) fn is_untested(&self) -> bool {
+        self.round().is_some_and(|round| round.result == RoundResult::Untested)
+    }
+
+    /// Why the step has not passed.
+    pub(super) fn reason(&self) -> Option<String> {
+        let reason = self.failed?;
+        Some(if self.is_untested() { format!("UNTESTED: {reason}") } else { reason.to_owned() })
     }
 
     fn observations(&self) -> Vec<String> {
@@ -303,7 +323,28 @@ impl<'a> Story<'a> {
         self.events.iter().any(|stamped| matches!(stamped.event, Event::Client { .. }))
     }
 
+    /// Whether untested rounds are the only reason why the run has not passed.
+    pub(super) fn is_untested(&self) -> bool {
+        let untested = self.steps.iter().filter(|step| step.is_untested()).count();
+        self.outcome == Some(RunResult::Unmet) && untested > 0 && untested == self.failed.len()
+    }
+
+    /// The run's list of failures, in which the untested rounds are marked.
+    pub(super) fn failures(&self) -> Vec<String> {
+        let mut lines = self.failed.to_vec();
+        for step in self.steps.iter().filter(|step| step.is_untested()) {
+            let prefix = format!("step {},", step.id);
+            if let Some(line) = lines.iter_mut().find(|line| line.starts_with(&prefix)) {
+                line.insert_str(0, "UNTESTED: ");
+            }
+        }
+        lines
+    }
+
     pub(super) fn verdict(&self) -> &'static str {
+        if self.is_untested() {
+            return "a round was UNTESTED";
+        }
         self.outcome.map_or("no result: still running or killed", RunResult::text)
     }
 
@@ -335,6 +376,49 @@ mod tests {
         let outputs = HashMap::new();
         let drawn = [summary::summary(&story), junit::junit(&story, &outputs).unwrap(), timeline::svg(&story)];
         assert!(drawn.iter().all(|drawn| drawn.contains("1.19999.1")));
+    }
+
+    /// The summary, the `junit.xml` and the timeline of a drill whose rounds have not passed.
+    fn views_of_drill(results: &[RoundResult]) -> [String; 3] {
+        let mut events = Vec::new();
+        let mut failed = Vec::new();
+        for (number, &result) in (1_u32..).zip(results) {
+            for event in [
+                Event::Begin { text: "dead-host".into(), late_ms: None },
+                Event::Round(Box::new(RoundReport { result, ..RoundReport::default() })),
+                Event::End { took_ms: 0.0, failed: Some(format!("reason {number}")) },
+            ] {
+                events.push(Stamped { ms: 0.0, wall: String::new(), step: Some(number.to_string()), event });
+            }
+            failed.push(format!("step {number}, dead-host: reason {number}"));
+        }
+        let event = Event::Finish { outcome: RunResult::Unmet, failed };
+        events.push(Stamped { ms: 0.0, wall: String::new(), step: None, event });
+
+        let story = Story::new(&events);
+        [summary::summary(&story), junit::junit(&story, &HashMap::new()).unwrap(), timeline::svg(&story)]
+    }
+
+    #[test]
+    fn no_view_calls_an_untested_round_failed() {
+        let [summary, junit, timeline] = views_of_drill(&[RoundResult::Untested]);
+        assert!(summary.starts_with("# scenario: a round was UNTESTED"), "{summary}");
+        assert!(junit.contains(r#"<failure message="UNTESTED: reason 1""#), "{junit}");
+        assert!(timeline.contains("? UNTESTED: scenario"), "{timeline}");
+        for view in [summary, timeline] {
+            assert!(view.contains("UNTESTED: reason 1") && view.contains("UNTESTED: step 1,"), "{view}");
+            assert!(!view.contains("FAILED") && !view.contains('✗'), "{view}");
+        }
+    }
+
+    #[test]
+    fn an_untested_round_does_not_hide_a_failed_one() {
+        let [summary, junit, timeline] = views_of_drill(&[RoundResult::Untested, RoundResult::Failed]);
+        for text in ["an expectation was not met", "UNTESTED: reason 1", "FAILED: reason 2", "**step 2,"] {
+            assert!(summary.contains(text), "{summary}");
+        }
+        assert!(junit.contains(r#"<failure message="reason 2""#), "{junit}");
+        assert!(timeline.contains("✗ FAILED: scenario"), "{timeline}");
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub(super) fn summary(story: &Story) -> String {
             let _ = writeln!(text, "\nNote: {}", inline(note));
         }
     }
-    for (index, failed) in story.failed.iter().enumerate() {
+    for (index, failed) in story.failures().iter().enumerate() {
         text.push_str(if index == 0 { "\n" } else { "" });
         let _ = writeln!(text, "- **{}**", inline(failed));
     }
@@ -60,7 +60,9 @@ fn steps(story: &Story) -> Vec<[String; 5]> {
     let row = |step: &Step| {
         let took = story.duration(step).map_or_else(String::new, seconds);
         let mut results = story.results(step);
-        results.extend(step.failed.map(|why| format!("FAILED: {why}")));
+        if let Some(reason) = step.reason() {
+            results.push(if step.is_untested() { reason } else { format!("FAILED: {reason}") });
+        }
         [step.id.to_owned(), seconds(step.begin), took, step.text.to_owned(), results.join("; ")]
     };
     story.steps.iter().map(row).collect()

@@ -10,7 +10,9 @@ use svg::Document;
 use svg::node::element::{Group, Line, Rectangle, Text, Title};
 
 use self::rows::{Item, Row, Strip, rows};
-use self::style::{BAD, COMMAND, FAILED, FAINT, FAULT, GOOD, INK, LEADER, MET, Paint, REAL, STRIP, health_style};
+use self::style::{
+    BAD, COMMAND, FAILED, FAINT, FAULT, GOOD, INK, LEADER, MET, Paint, REAL, STRIP, UNTESTED, health_style,
+};
 use self::text::{describe_step, failures, verdict};
 pub(crate) use self::text::{truncate, wrapped};
 use super::event::{MemberState, RunResult};
@@ -93,18 +95,22 @@ impl Page {
         self.add(more.iter().fold(node, |node, (name, value)| node.set(*name, *value)));
     }
 
-    /// A green or red banner with the verdict, followed by the failures and the scenario's description.
+    /// A colored banner with the verdict, followed by the failures and the scenario's description.
     fn head(&mut self, story: &Story) {
-        let color = if story.outcome == Some(RunResult::Passed) { GOOD } else { BAD };
+        let color = match story.outcome {
+            Some(RunResult::Passed) => GOOD,
+            _ if story.is_untested() => UNTESTED,
+            _ => BAD,
+        };
         self.add(rectangle(0.0, 0.0, WIDTH, 36.0, color));
-        let title = format!("{}: {}", verdict(story.outcome), story.name);
+        let title = format!("{}: {}", verdict(story), story.name);
         self.text(12.0, 24.0, &title, "white", &[("font-size", "17"), ("font-weight", "bold")]);
         let wall = story.events.first().and_then(|first| first.wall.get(..19)).unwrap_or_default().replace('T', " ");
         let facts = format!("{:.1} s, seed {}, started {wall} UTC", self.end / 1e3, story.seed);
         self.text(WIDTH - 12.0, 23.0, &facts, "white", &[("text-anchor", "end")]);
         self.y = 40.0;
         for line in failures(story).iter().flat_map(|failure| wrapped(failure, LINE)) {
-            self.text(12.0, self.y + 14.0, &line, BAD, &[("font-weight", "bold")]);
+            self.text(12.0, self.y + 14.0, &line, color, &[("font-weight", "bold")]);
             self.y += 17.0;
         }
         for line in wrapped(story.about, LINE) {
@@ -237,6 +243,7 @@ impl Page {
         for step in story.steps.iter().filter(|step| lists_all || step.has_failed()) {
             self.y += 15.0;
             let (mark, fill, text_fill) = match step.end {
+                _ if step.is_untested() => ("?", UNTESTED, UNTESTED),
                 _ if step.has_failed() => ("✗", BAD, BAD),
                 Some(_) => ("✓", GOOD, INK),
                 None => ("…", FAINT, INK),

@@ -9,6 +9,7 @@ pub(super) const INK: &str = "#222222";
 pub(super) const FAINT: &str = "#666666";
 pub(super) const GOOD: &str = "#1b6e2c";
 pub(super) const BAD: &str = "#a01010";
+pub(super) const UNTESTED: &str = "#8a5a00";
 
 /// The style of a bar. The outlines differ so that bars are distinguishable without color.
 #[derive(Debug, Clone, Copy)]

@@ -8,8 +8,9 @@ const MAX_FAILURES: usize = 5;
 /// Maximum length of a command or a failure, in characters. A command can be a whole script.
 const MAX_DETAIL: usize = 600;
 
-pub(super) fn verdict(outcome: Option<RunResult>) -> &'static str {
-    match outcome {
+pub(super) fn verdict(story: &Story) -> &'static str {
+    match story.outcome {
+        _ if story.is_untested() => "? UNTESTED",
         Some(RunResult::Passed) => "✓ PASSED",
         Some(RunResult::Unmet | RunResult::Broken) => "✗ FAILED",
         Some(RunResult::Interrupted) => "✗ INTERRUPTED",
@@ -19,7 +20,7 @@ pub(super) fn verdict(outcome: Option<RunResult>) -> &'static str {
 
 /// The reasons why a run did not pass.
 pub(super) fn failures(story: &Story) -> Vec<String> {
-    let mut lines: Vec<_> = story.failed.iter().take(MAX_FAILURES).map(|line| truncate(line, MAX_DETAIL)).collect();
+    let mut lines: Vec<_> = story.failures().iter().take(MAX_FAILURES).map(|line| truncate(line, MAX_DETAIL)).collect();
     if story.failed.len() > MAX_FAILURES {
         lines.push(format!("{} more in summary.md", story.failed.len() - MAX_FAILURES));
     }
@@ -42,7 +43,7 @@ fn describe_command(command: &CommandSpan) -> String {
 
 /// The step with the reason for its failure, followed by its command if that failed.
 pub(super) fn describe_step(story: &Story, step: &Step) -> Vec<String> {
-    let text = step.failed.map_or(step.text.to_owned(), |reason| format!("{}: {reason}", step.text));
+    let text = step.reason().map_or(step.text.to_owned(), |reason| format!("{}: {reason}", step.text));
     [text].into_iter().chain(step.failed_command.map(|index| describe_command(&story.commands[index]))).collect()
 }
 

@@ -1,5 +1,6 @@
-//! Draws a record as an SVG timeline with one row per node.
+//! Draws a record as an SVG timeline with one row per node, or per round of a drill.
 
+mod rounds;
 mod rows;
 mod style;
 #[cfg(test)]
@@ -9,6 +10,7 @@ mod text;
 use svg::Document;
 use svg::node::element::{Group, Line, Rectangle, Text, Title};
 
+use self::rounds::Chart;
 use self::rows::{Item, Row, Strip, rows};
 use self::style::{
     BAD, COMMAND, FAILED, FAINT, FAULT, GOOD, INK, LEADER, MET, Paint, REAL, STRIP, UNTESTED, health_style,
@@ -47,16 +49,22 @@ impl Paint {
 }
 
 pub(super) fn svg(story: &Story) -> String {
-    let mut page = Page { y: 0.0, end: story.end.max(1.0), body: Group::new() };
+    let end = story.end.max(1.0);
+    let chart =
+        if story.has_client() { rounds::chart(story) } else { Chart { start: 0.0, end, rows: rows(story, end) } };
+
+    let mut page = Page { y: 0.0, start: chart.start, end: chart.end, body: Group::new() };
     page.head(story);
     let top = page.y;
     page.y += 20.0;
-    for row in rows(story, page.end) {
-        page.row(&row);
+    for row in &chart.rows {
+        page.row(row);
     }
     page.axis(top);
     page.legend();
-    if !story.has_client() {
+    if story.has_client() {
+        page.time_legend();
+    } else {
         page.health_legend(story);
     }
     page.y += 12.0;
@@ -76,14 +84,15 @@ pub(super) fn svg(story: &Story) -> String {
 struct Page {
     /// The vertical position of the next element.
     y: f64,
-    /// The time at the right edge, in milliseconds.
+    /// The times at the left and the right edge, in milliseconds.
+    start: f64,
     end: f64,
     body: Group,
 }
 
 impl Page {
     fn x(&self, ms: f64) -> f64 {
-        LEFT + CHART * (ms / self.end).clamp(0.0, 1.0)
+        LEFT + CHART * ((ms - self.start) / (self.end - self.start)).clamp(0.0, 1.0)
     }
 
     fn add(&mut self, node: impl Into<Box<dyn svg::Node>>) {
@@ -106,7 +115,7 @@ impl Page {
         let title = format!("{}: {}", verdict(story), story.name);
         self.text(12.0, 24.0, &title, "white", &[("font-size", "17"), ("font-weight", "bold")]);
         let wall = story.events.first().and_then(|first| first.wall.get(..19)).unwrap_or_default().replace('T', " ");
-        let facts = format!("{:.1} s, seed {}, started {wall} UTC", self.end / 1e3, story.seed);
+        let facts = format!("{:.1} s, seed {}, started {wall} UTC", story.end / 1e3, story.seed);
         self.text(WIDTH - 12.0, 23.0, &facts, "white", &[("text-anchor", "end")]);
         self.y = 40.0;
         for line in failures(story).iter().flat_map(|failure| wrapped(failure, LINE)) {
@@ -179,8 +188,8 @@ impl Page {
     }
 
     fn axis(&mut self, top: f64) {
-        let step = tick(self.end);
-        let mut at = 0.0;
+        let step = tick(self.end - self.start);
+        let mut at = self.start - self.start % step;
         let mut grid = Group::new();
         while at <= self.end {
             let x = self.x(at);
@@ -210,6 +219,13 @@ impl Page {
             self.add(paint.bar(x, self.y - 10.0, 22.0, 12.0));
             self.text(x + 28.0, self.y, text, INK, &[]);
         }
+    }
+
+    fn time_legend(&mut self) {
+        self.y += 18.0;
+        self.text(12.0, self.y, "Time", FAINT, &[]);
+        let text = "0 s is the start of each round's failure. The times below count from the start of the drill.";
+        self.text(LEFT, self.y, text, INK, &[]);
     }
 
     fn health_legend(&mut self, story: &Story) {

@@ -1,6 +1,6 @@
-//! Selects what each row of the timeline shows.
+//! Selects what each row of a scenario's timeline shows.
 
-use super::style::{BAD, COMMAND, FAILED, FAULT, GOOD, LEADER, MARK, MET, Paint, REAL, STEP, STRIP, health_style};
+use super::style::{COMMAND, FAILED, FAULT, LEADER, MET, Paint, REAL, STEP, STRIP, health_style};
 use super::text::truncate;
 use crate::record::event::Event;
 use crate::record::story::{CommandSpan, FaultSpan, Step, Story};
@@ -28,7 +28,7 @@ pub(super) struct Row {
 /// A name, and segments with their start, end, height and color.
 pub(super) type Strip = (String, Vec<(f64, f64, (f64, &'static str))>);
 
-/// The steps, one row per node or round, and the expectations and commands if there are any.
+/// The steps, one row per node, and the expectations and commands if there are any.
 pub(super) fn rows(story: &Story, end: f64) -> Vec<Row> {
     let step = |step: &Step| Item {
         from: step.begin,
@@ -56,35 +56,10 @@ pub(super) fn rows(story: &Story, end: f64) -> Vec<Row> {
     let commands =
         Row { name: "commands".into(), items: in_order(commands.map(command_item).collect()), ..Row::default() };
     let results = [expectations, commands].into_iter().filter(|row| !row.items.is_empty());
-    let rounds = story.steps.iter().filter_map(|step| round_row(story, step, end));
-    [steps].into_iter().chain(nodes).chain(rounds).chain(results).collect()
+    [steps].into_iter().chain(nodes).chain(results).collect()
 }
 
-/// One row for a round of a drill: its faults, its limits, and the successes and errors of its client.
-fn round_row(story: &Story, step: &Step, end: f64) -> Option<Row> {
-    let (successes, errors, marks) = step.events.iter().find_map(|event| match event {
-        Event::Client { successes, errors, marks, .. } => Some((successes, errors, marks)),
-        _ => None,
-    })?;
-    // A single event needs some width to be visible.
-    let strip = |name: &str, spans: &[[f64; 2]], color| {
-        (name.to_owned(), spans.iter().map(|[from, to]| (*from, to.max(from + end / 500.0), (STRIP, color))).collect())
-    };
-    let faults = story.faults.iter().filter(|fault| fault.step == Some(step.id));
-    let mut items: Vec<_> = faults.map(|fault| fault_item(fault, end)).collect();
-    // A fault has one span for each target.
-    items.dedup_by(|later, first| later.label == first.label && later.from < first.to);
-    items.extend(marks.iter().map(|mark| Item { from: mark.ms, to: mark.ms, label: mark.text.into(), paint: MARK }));
-    let kind = |event: &&Event| if let Event::Round(round) = event { Some(round.kind) } else { None };
-    let failure = step.events.iter().find_map(kind).unwrap_or_default();
-    Some(Row {
-        name: format!("{} {failure}{}", step.id, if step.has_failed() { " ✗" } else { "" }),
-        items: in_order(items),
-        strips: vec![strip("successes", successes, GOOD), strip("errors", errors, BAD)],
-    })
-}
-
-fn fault_item(fault: &FaultSpan, end: f64) -> Item {
+pub(super) fn fault_item(fault: &FaultSpan, end: f64) -> Item {
     Item { from: fault.begin, to: fault.end.min(end), label: truncate(fault.text, MAX_LABEL), paint: FAULT }
 }
 
@@ -94,7 +69,7 @@ fn command_item(command: &CommandSpan) -> Item {
     Item { from: command.begin, to: command.end, label: truncate(&label, MAX_COMMAND_LABEL), paint }
 }
 
-fn in_order(mut items: Vec<Item>) -> Vec<Item> {
+pub(super) fn in_order(mut items: Vec<Item>) -> Vec<Item> {
     items.sort_by(|a, b| a.from.total_cmp(&b.from));
     items
 }

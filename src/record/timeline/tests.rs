@@ -20,7 +20,7 @@ fn drawn(text: &str) -> String {
 
 #[test]
 fn what_would_touch_goes_into_another_lane() {
-    let mut page = Page { y: 0.0, end: 1000.0, body: Group::new() };
+    let mut page = Page { y: 0.0, start: 0.0, end: 1000.0, body: Group::new() };
     let item = |from: f64, to: f64| Item { from, to, label: "ten words".into(), paint: FAULT };
     assert_eq!(page.items(&[item(0.0, 500.0), item(600.0, 1000.0)]), 1);
     assert_eq!(page.items(&[item(0.0, 500.0), item(400.0, 1000.0)]), 2);

@@ -1,20 +1,42 @@
 //! `$PLAYDEAD_WORK`: a temporary directory that the commands of a run share, and that the guard removes.
 
 use std::fs::DirBuilder;
-use std::os::unix::fs::{DirBuilderExt, chown};
-use std::path::PathBuf;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
 use super::guard::{CleanupAction, Guard};
+use crate::id::ProcessId;
+use crate::linux::process;
 use crate::linux::process::privilege::Privilege;
+
+const PREFIX: &str = "playdead-run-";
 
 pub(crate) struct WorkDirectory(PathBuf);
 
 impl WorkDirectory {
     /// The random suffix keeps other users from creating the directory first.
     pub(crate) fn choose() -> Self {
-        Self(std::env::temp_dir().join(format!("playdead-run-{}-{:08x}", std::process::id(), fastrand::u32(..))))
+        Self(std::env::temp_dir().join(format!("{PREFIX}{}-{:08x}", std::process::id(), fastrand::u32(..))))
+    }
+
+    /// The directory that `runner` has given to a running command. A command can change its environment, so the
+    /// directory must be in `$TMPDIR`, be named after the runner and belong to the command's user.
+    pub(crate) fn of_command(runner: ProcessId, command: ProcessId) -> Option<PathBuf> {
+        let environment = process::read(command, "environ")?;
+        let environment = String::from_utf8_lossy(&environment);
+        let assignment = format!("{}=", Self::VARIABLE);
+        let value = environment.split('\0').find_map(|entry| entry.strip_prefix(&assignment))?;
+        let name = Path::new(value).file_name()?.to_str()?;
+        if !name.starts_with(&format!("{PREFIX}{runner}-")) {
+            return None;
+        }
+
+        let path = std::env::temp_dir().join(name);
+        let metadata = path.symlink_metadata().ok()?;
+        let user: u32 = process::status_field(command, "Uid")?.split_whitespace().next()?.parse().ok()?;
+        (metadata.is_dir() && metadata.uid() == user).then_some(path)
     }
 
     /// Creates the directory, accessible only to the user who runs the commands.

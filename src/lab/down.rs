@@ -80,6 +80,7 @@ fn keep_logs(directory: &Path) -> io::Result<()> {
         let node = entry?.path();
         gone(fs::remove_dir_all(node.join("data")))?;
         gone(fs::remove_file(node.join("command")))?;
+        gone(fs::remove_file(node.join("lock")))?;
         // Older versions wrote `flags` instead of `command`.
         gone(fs::remove_file(node.join("flags")))?;
         // Succeeds only if the directory has no log.

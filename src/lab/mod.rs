@@ -4,6 +4,7 @@
 //! file in `/etc/netns/LAB-NODE` starts with a marker line, and a namespace without that marker is never touched. The
 //! lab's processes are those in its namespaces, and a node is plugged in if its port is in the bridge.
 
+mod abandoned;
 mod build;
 mod down;
 mod etcd;
@@ -14,6 +15,7 @@ mod process;
 mod status;
 mod up;
 
+pub(crate) use abandoned::{OwnerLock, remove_abandoned};
 pub use down::{Removed, down};
 pub use etcd::{EtcdBinary, kill, pause, resume, start, stop};
 pub use layout::{DEFAULT_NAME, Layout, MOST_MEMBERS, PRIVATE_PREFIX, Role, check_name};

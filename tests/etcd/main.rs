@@ -21,6 +21,7 @@ testkit::shell_modules!(
     configurations,
     drill,
     drill_etcd,
+    drill_lab,
     follower,
     guide,
     json_fields,

@@ -1,5 +1,6 @@
 //! The lab of one drill. Its own guard removes it even if drill is killed.
 
+use std::io::{self, Write};
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
@@ -7,8 +8,9 @@ use anyhow::Result;
 
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{CleanupAction, Guard};
+use crate::cleanup::work::WorkDirectory;
 use crate::cluster::wait_for_lab;
-use crate::lab::{self, Layout, Options, PRIVATE_PREFIX};
+use crate::lab::{self, Layout, Options, OwnerLock, PRIVATE_PREFIX};
 
 const MEMBERS: u8 = 3;
 /// Without it, a member that returns from a partition forces an election, which would disturb the next round.
@@ -18,13 +20,20 @@ pub(super) struct PrivateLab {
     pub(super) name: String,
     pub(super) version: Option<String>,
     guard: Guard,
+    /// Dropped after the guard has exited.
+    lock: Option<OwnerLock>,
 }
 
 impl PrivateLab {
     pub(super) fn start(binary: Option<&Path>) -> Result<Self> {
+        for note in lab::remove_abandoned(WorkDirectory::of_command) {
+            let _ = writeln!(io::stderr(), "playdead: note: {note}");
+        }
+
         let name = format!("{PRIVATE_PREFIX}{:08x}", fastrand::u32(..));
-        let mut private = Self { name, version: None, guard: Guard::start()? };
+        let mut private = Self { name, version: None, guard: Guard::start()?, lock: None };
         private.guard.add(private.removal())?;
+        private.lock = Some(OwnerLock::acquire(&private.name)?);
 
         let options = Options {
             layout: Layout::new(&private.name, MEMBERS, false)?,

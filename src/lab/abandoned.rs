@@ -1,0 +1,102 @@
+//! Removes the private lab of a drill that was killed together with its guards.
+//!
+//! A drill locks a file in its lab's directory before it creates the lab. The kernel releases the lock when the drill
+//! dies, whatever its PID namespace. A lab without that file is never removed, because playdead 0.5.0 may be using it.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use nix::fcntl::{Flock, FlockArg};
+
+use super::down::down;
+use super::layout::{PRIVATE_PREFIX, Role};
+use super::nodes::{Node, labs, log_directory, nodes};
+use super::process::Process;
+use crate::id::ProcessId;
+
+/// etcd holds a lock on this file of its node while it runs.
+const ETCD_DATABASE: &str = "data/member/snap/db";
+
+/// Returns the work directory that a drill has given to a process.
+type FindWork = fn(drill: ProcessId, process: ProcessId) -> Option<PathBuf>;
+
+/// Protects a private lab from [`remove_abandoned`].
+pub(crate) struct OwnerLock {
+    _file: Flock<File>,
+}
+
+impl OwnerLock {
+    /// Call this before creating the lab.
+    pub(crate) fn acquire(lab: &str) -> Result<Self> {
+        let file = create_lock(lab).with_context(|| format!("cannot lock {}", lock_path(lab).display()))?;
+        Ok(Self { _file: file })
+    }
+}
+
+fn create_lock(lab: &str) -> Result<Flock<File>> {
+    fs::create_dir_all(lock_directory(lab))?;
+    let file = File::options().write(true).create_new(true).mode(0o600).open(lock_path(lab))?;
+    let mut file = Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, errno)| errno)?;
+    writeln!(file, "{}", ProcessId::own())?;
+    Ok(file)
+}
+
+/// The file is in the agent's directory, because `lab down` of every release expects only directories beside that.
+fn lock_path(lab: &str) -> PathBuf {
+    lock_directory(lab).join("lock")
+}
+
+fn lock_directory(lab: &str) -> PathBuf {
+    log_directory(lab).join(Role::Agent.to_string())
+}
+
+/// Returns one note for each abandoned lab, also if its removal has failed.
+pub(crate) fn remove_abandoned(find_work: FindWork) -> Vec<String> {
+    let mut notes = Vec::new();
+    for lab in labs().iter().filter(|lab| lab.starts_with(PRIVATE_PREFIX)) {
+        let Ok(file) = File::options().write(true).open(lock_path(lab)) else { continue };
+        let Ok(_lock) = Flock::lock(file, FlockArg::LockExclusiveNonblock) else { continue };
+
+        // The previous holder of the lock may just have removed the lab.
+        let nodes = nodes(lab);
+        if nodes.is_empty() || nodes.iter().any(has_invisible_etcd) {
+            continue;
+        }
+        notes.push(match remove(lab, &nodes, find_work) {
+            Ok(()) => format!("removed lab {lab} and its processes, which a killed drill had left behind"),
+            Err(error) => format!("a killed drill has left lab {lab} behind: {error:#}"),
+        });
+    }
+    notes
+}
+
+/// An etcd in another PID or mount namespace may be out of reach. Its lab must stay for a drill that can kill it.
+fn has_invisible_etcd(node: &Node) -> bool {
+    let Ok(database) = File::open(node.directory().join(ETCD_DATABASE)) else { return false };
+    processes(node).is_empty() && Flock::lock(database, FlockArg::LockSharedNonblock).is_err()
+}
+
+fn processes(node: &Node) -> Vec<Process> {
+    node.namespace().and_then(|ns| Process::all_in(&ns)).unwrap_or_default()
+}
+
+/// Leaves the service's empty cgroup to the sweep that precedes every new scope.
+fn remove(lab: &str, nodes: &[Node], find_work: FindWork) -> Result<()> {
+    let work = work_directory(lab, nodes, find_work);
+    down(lab, true)?;
+    if let Some(work) = work
+        && work.exists()
+    {
+        fs::remove_dir_all(&work).with_context(|| format!("cannot remove {}", work.display()))?;
+    }
+    Ok(())
+}
+
+fn work_directory(lab: &str, nodes: &[Node], find_work: FindWork) -> Option<PathBuf> {
+    let drill = ProcessId(fs::read_to_string(lock_path(lab)).ok()?.trim().parse().ok()?);
+    let agent = nodes.iter().find(|node| node.role == Role::Agent)?;
+    processes(agent).iter().find_map(|process| find_work(drill, process.pid))
+}

@@ -25,12 +25,12 @@ mod view;
 
 pub(crate) use agent::{check_from_agent, wait_for_lab};
 pub(crate) use alias::Aliases;
-pub(crate) use check::etcd::Watches;
+pub(crate) use check::etcd_usage::{Lease, Watches};
 pub(crate) use check::{Access, Check, Evidence, Live, Question, Quorum, TlsFiles, get_over};
 pub(crate) use export::ExportedCluster;
 pub(crate) use health::{
-    HEALTH_TIMEOUT, HealthQuery, Observer, Role, Snapshot, answer_query, check_health, poll_health,
-    stateful_set_deadlock, validate_members, watches_of,
+    EtcdMember, HEALTH_TIMEOUT, HealthQuery, Observer, Role, Snapshot, answer_query, check_health, poll_health,
+    stateful_set_deadlock, validate_members,
 };
 pub(crate) use kube::{KubeOptions, KubePod};
 pub(crate) use node::{Commands, Node, NodeLocation};

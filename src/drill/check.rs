@@ -35,9 +35,8 @@ pub(crate) fn check(setup: &Setup, dry_run: bool) -> Result<DryRun> {
 pub(crate) fn list_etcd_rounds(drill: &Drill) -> Result<DryRun> {
     let mut listing = DryRun::default();
     let mut earliest = Duration::ZERO;
-    for round in drill.rounds() {
-        let id = round.number.to_string();
-        listing.add(DryRunStep { id, line: 0, at: None, earliest, text: round.describe(), writes: None })?;
+    for (number, text) in (1..).zip(drill.titles()) {
+        listing.add(DryRunStep { id: format!("{number}"), line: 0, at: None, earliest, text, writes: None })?;
         earliest += drill.settle;
     }
     Ok(listing)

@@ -23,7 +23,7 @@ pub(super) const ETCDCTL_ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
 /// A drill that has at least one target.
 pub(crate) struct Setup {
     /// Its peers and targets may be roles.
-    pub(super) drill: Drill,
+    pub(crate) drill: Drill,
     pub(super) executor: Executor,
     /// The cluster of `--etcd`.
     pub(super) etcd: Option<Etcd>,

@@ -22,10 +22,13 @@ pub(crate) use self::check::{check, list_etcd_rounds};
 use self::context::RoundContext;
 pub(crate) use self::context::Setup;
 pub(crate) use self::etcd::Etcd;
-use self::etcd::{HealthLog, WatchLog, poll_watches, watch_health};
+use self::etcd::{CensusLog, HealthLog, take_censuses, watch_health};
+#[cfg(test)]
+pub(crate) use self::judge::etcd::Recording;
 use self::round::{EtcdRounds, Shared};
-use self::spec::Round;
-pub(crate) use self::spec::{Drill, DrillKind, EtcdChecks, Judge, Limits, Pattern, Patterns, Request, Service};
+pub(crate) use self::spec::{
+    Drill, DrillKind, EtcdOptions, Judge, Limits, Pattern, Patterns, Plan, Request, Service, Victims,
+};
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::Guard;
 use crate::cleanup::restore::execute_pending;
@@ -96,7 +99,7 @@ fn header(drill: &Drill) -> Header {
         seed: 0,
         replay: None,
         nodes: Vec::new(),
-        plan: drill.rounds().iter().map(|round| [round.number.to_string(), round.describe()]).collect(),
+        plan: (1..).zip(drill.titles()).map(|(number, title)| [format!("{number}"), title]).collect(),
     }
 }
 
@@ -110,7 +113,9 @@ impl Rounds<'_> {
         let mut ends = Vec::new();
         for batch in [without_fault, with_faults] {
             let tasks = batch.iter().map(|round| {
-                move || self.run(round, round.number.to_string(), |context| round.run(context, &self.shared))
+                move || {
+                    self.run(&round.describe(), round.number.to_string(), |context| round.run(context, &self.shared))
+                }
             });
             ends.extend(at_most(drill.jobs, tasks.collect()));
         }
@@ -120,21 +125,20 @@ impl Rounds<'_> {
     /// Runs the rounds of `--etcd` in order, beside the health checks. Further turns of round 2 are the steps 2.2, 2.3.
     fn run_on_one_service(&self, etcd: &Etcd) -> Result<Vec<Result<RoundEnd>>> {
         let health = HealthLog::default();
-        let watches = WatchLog::default();
-        let members = etcd.names();
+        let census = CensusLog::default();
+        let drill = &self.setup.drill;
+        let plans = drill.etcd.iter().flat_map(|options| options.plans.iter().copied().map(Some));
         let finished = CancelToken::new();
         thread::scope(|scope| {
             let _stop_watching = finished.cancel_on_drop();
             start_in(scope, || watch_health(etcd, &health, &finished))?;
-            for member in &members {
-                start_in(scope, || poll_watches(etcd, member, &watches, &finished))?;
-            }
-            let mut service = EtcdRounds::new(etcd, &health, &watches);
+            start_in(scope, || take_censuses(etcd, &health, &census, &finished))?;
+            let mut service = EtcdRounds::new(etcd, &health, &census);
             let mut ends = Vec::new();
-            for round in &self.setup.drill.rounds() {
+            for ((number, title), plan) in (1..).zip(drill.titles()).zip([None].into_iter().chain(plans)) {
                 for turn in 1.. {
-                    let step = if turn == 1 { round.number.to_string() } else { format!("{}.{turn}", round.number) };
-                    let end = self.run(round, step, |context| service.run(round, context, &self.shared));
+                    let step = if turn == 1 { format!("{number}") } else { format!("{number}.{turn}") };
+                    let end = self.run(&title, step, |context| service.run(plan, context, &self.shared));
                     // The service must not go on under a fault that could not be healed.
                     self.is_broken.fetch_or(end.is_err(), Ordering::Relaxed);
                     ends.push(end);
@@ -155,7 +159,7 @@ impl Rounds<'_> {
     /// Returns an error if the round's faults could not be healed.
     fn run(
         &self,
-        round: &Round,
+        title: &str,
         step: String,
         execute: impl FnOnce(&RoundContext) -> Result<(), Failure>,
     ) -> Result<RoundEnd> {
@@ -173,7 +177,7 @@ impl Rounds<'_> {
         thread::scope(|scope| {
             let healing = start_in(scope, || faults.heal_on_cancel(&finished))?;
             let stop_healing = finished.cancel_on_drop();
-            let ended = self.record_step(round, &context, execute);
+            let ended = self.record_step(title, &context, execute);
             drop(stop_healing);
             healing.join().ok().context("a thread panicked")?.map(|()| ended)
         })
@@ -181,13 +185,12 @@ impl Rounds<'_> {
 
     fn record_step(
         &self,
-        round: &Round,
+        title: &str,
         context: &RoundContext,
         execute: impl FnOnce(&RoundContext) -> Result<(), Failure>,
     ) -> RoundEnd {
         let start = Instant::now();
-        let text = round.describe();
-        context.record.add(Event::Begin { text: text.clone(), late_ms: None });
+        context.record.add(Event::Begin { text: title.to_owned(), late_ms: None });
 
         let result = execute(context);
 
@@ -198,6 +201,6 @@ impl Rounds<'_> {
 
         let error = result.err().and_then(Failure::into_error);
         self.is_broken.fetch_or(error.is_some(), Ordering::Relaxed);
-        RoundEnd { failed: failed.map(|reason| format!("step {}, {text}: {reason}", context.step)), error }
+        RoundEnd { failed: failed.map(|reason| format!("step {}, {title}: {reason}", context.step)), error }
     }
 }

@@ -8,6 +8,7 @@ mod excerpts;
 mod folder;
 mod junit;
 mod markdown;
+pub(crate) mod outcome;
 mod plain;
 mod round;
 mod story;
@@ -18,7 +19,7 @@ mod writer;
 
 pub(crate) use event::{Event, FORMAT, HealthEvidence, Mark, MemberState, Observed, RunResult, Stamped};
 pub(crate) use plain::{cut, json, line, plain};
-pub(crate) use round::{EtcdRound, EvidenceKind, RoundReport, RoundResult, StuckConnection};
+pub(crate) use round::{EtcdRound, EvidenceKind, MemberRoles, RoundReport, RoundResult, StuckConnection};
 pub(crate) use story::background_failure;
 pub(crate) use timed_output::OutputSample;
 pub(crate) use timeline::{truncate, wrapped};

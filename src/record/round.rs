@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::outcome::{CheckKind, Outcome};
 use crate::id::ProcessId;
 
 /// Shorter pauses are common on a busy machine, and get no remark.
@@ -78,9 +79,9 @@ pub(crate) struct RoundReport {
     pub(crate) etcd: Option<EtcdRound>,
 }
 
-/// What a round of `--etcd` adds to its report.
-#[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub(crate) struct EtcdRound {
+/// The members' parts in a round of `--etcd`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct MemberRoles {
     /// The members that failed.
     pub(crate) members: Vec<String>,
     /// The members that the service used before the fault.
@@ -89,19 +90,30 @@ pub(crate) struct EtcdRound {
     pub(crate) watched_members: Vec<String>,
     /// The members to which the service kept a connection that this round could not test, because it was idle.
     pub(crate) idle_members: Vec<String>,
+}
+
+/// What a round of `--etcd` adds to its report.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+pub(crate) struct EtcdRound {
+    #[serde(flatten)]
+    pub(crate) roles: MemberRoles,
+    #[serde(rename = "code")]
+    pub(crate) outcome: Outcome,
+    /// The earlier round whose damage has appeared in this one.
+    pub(crate) caused_by: Option<&'static str>,
+    /// What the service printed last in a round that has not passed.
+    pub(crate) last_messages: Vec<String>,
+    /// The file of the record that has all of its output.
+    pub(crate) log: Option<String>,
     /// `.` or `x` for each second, and `|` for the start and the end of the fault.
     pub(crate) each_second: String,
     /// A few words on the result.
     pub(crate) summary: String,
     /// From the injection until the service worked for good with another member.
     pub(crate) failover_ms: Option<f64>,
-    /// `--always` or `--when-alone`.
-    pub(crate) failed_check: Option<&'static str>,
+    pub(crate) failed_check: Option<CheckKind>,
     /// Whether the round is untested because drill cannot apply it to this cluster.
     pub(crate) unavailable: bool,
-    /// Whether the round is untested only because the service did not meet the failure.
-    #[serde(skip)]
-    pub(crate) was_missed: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -160,6 +172,23 @@ impl fmt::Display for StuckConnection {
 }
 
 impl RoundReport {
+    /// Sets every field that follows from the outcome of a round of `--etcd`.
+    pub(crate) fn with_outcome(self, outcome: Outcome) -> Self {
+        let mut etcd = self.etcd.unwrap_or_default();
+        let result = outcome.result();
+        let wording = outcome.wording(&etcd.roles.members.join(", "));
+        etcd.summary = wording.summary;
+        match outcome {
+            Outcome::FailedOver(after) => etcd.failover_ms = Some((after.as_secs_f64() * 1e6).round() / 1e3),
+            Outcome::CheckFailed { check, .. } => etcd.failed_check = Some(check),
+            Outcome::LateDamage { round, .. } => etcd.caused_by = Some(round),
+            Outcome::Unavailable(_) => etcd.unavailable = true,
+            _ => {}
+        }
+        etcd.outcome = outcome;
+        Self { result, reasons: wording.reasons, hint: wording.hint, etcd: Some(etcd), ..self }
+    }
+
     /// What the times do not show, one sentence each.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let is_passed = self.result == RoundResult::Passed;
@@ -170,10 +199,11 @@ impl RoundReport {
         let roles = self.roles.iter().map(|(role, nodes)| format!("{role} = {}", nodes.join(", ")));
         let idle = self.idle_connections;
         let line = self.failover_line.as_ref();
+        let restart = if self.etcd.is_none() || is_passed { self.exited.as_ref() } else { None };
         let remarks = [
             (is_passed && self.hung)
                 .then(|| format!("{hung} hung until the heal; --notice-within would fail this round")),
-            self.exited.as_ref().map(|exited| format!("drill restarted the client, which {exited}")),
+            restart.map(|exited| format!("drill restarted the client, which {exited}")),
             self.partly_down.then(|| format!("errors continued between the successes; this round had {}", self.errors)),
             source.map(|endpoint| format!("under the fault, the client exchanged data with {endpoint}")),
             line.map(|line| format!("counted as a success under the fault: {line}")),
@@ -207,7 +237,7 @@ impl RoundReport {
         let first_error = self.first_error_ms.zip(self.first_error.as_ref());
         let etcd = self.etcd.as_ref().filter(|etcd| !etcd.each_second.is_empty());
         let parts = [
-            etcd.map(|etcd| format!("{} {} {}", etcd.members.join(","), etcd.each_second, etcd.summary)),
+            etcd.map(|etcd| format!("{} {} {}", etcd.roles.members.join(","), etcd.each_second, etcd.summary)),
             Some(format!("successes: {}, errors: {}", self.successes, self.errors)),
             first_error.map(|(ms, message)| format!("first error after {} ({message})", time(ms))),
             self.closed_ms.map(|ms| format!("closed its connections after {}", time(ms))),

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# `playdead drill --etcd` with the agent of examples/agent. `src/drill/judge/tests/etcd.rs` covers the exact limits.
+# `playdead drill --etcd` with the agent of examples/agent. `src/drill/judge/tests/etcd.rs` covers the exact limits,
+# and `src/cli/commands/drill/replay_tests.rs` the verdicts of recorded drills. These tests cover what the runner does.
 
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kit/src/sudo.sh"
 
-install -m 755 "$TESTS"/../examples/agent/* .
+install -m 755 "$TESTS"/../examples/agent/*.* "$TESTS/etcd/drills/variants.py" .
 checks=(--request ./works.sh --always ./owns-its-lock.sh)
 
 # drill CODE ARGUMENT...
@@ -22,9 +23,6 @@ results_are() {
   results=$(jq -r '.rounds[1:][] | select(.result != "skipped") | "\(.kind):\(.result)"' drill.json | uniq | xargs)
   [ "$results" = "$1" ] || fail "results: $results: $(cat drill.log drill.json)"
 }
-
-# with_defect DEFECT KINDS [OPTION...]: the drill must not pass. The limit exceeds etcdctl's timeout of 5 s.
-with_defect() { drill 3 --etcd --max-gap 9s --kinds "$2" "${checks[@]}" "${@:3}" -- ./agent.py --defect "$1"; }
 
 has_no_lab() {
   prints_nothing ip netns list && ! compgen -G '/etc/netns/*' && ! compgen -G '/var/lib/playdead/*' &&
@@ -48,9 +46,10 @@ test_one_command_runs_the_service_in_a_lab_as_the_caller_and_removes_the_lab() {
   sudoers 'ALL ALL=(ALL) NOPASSWD: ALL'
   # A nodes file that is only found does not name the cluster.
   echo 'nodes.a = { addresses = ["10.9.9.9"], check = "etcd" }' >playdead.toml
-  ends 0 as_tester sudo "$PLAYDEAD" drill --etcd --kinds dead-process --request ./works.sh --out record \
+  ends 0 as_tester sudo "$PLAYDEAD" drill --etcd --max-gap 6s --down 6s --kinds dead-process --request ./works.sh --out record \
     --when-alone false -- sh -c 'echo "$(id -u) $ETCD_ENDPOINTS $ETCDCTL_ENDPOINTS"; exec ./agent.py'
-  says 'the service' 'EACH SECOND' 'ok, failover after' 'drill: passed' '--when-alone does not run'
+  says 'the service' 'EACH SECOND' 'ok, failover after' '--when-alone does not run' '[1/1, about 1 min left]' \
+    'drill: passed; not run: hung-process, ' 'all-restart, --always, --when-alone ['
   endpoints=10.77.0.11:2379,10.77.0.12:2379,10.77.0.13:2379
   grep -rqF "$(as_tester id -u) $endpoints $endpoints" record
   grep -q 'name="2 dead-process"' record/junit.xml
@@ -85,87 +84,65 @@ test_a_service_or_a_check_that_does_not_work_without_a_fault_is_an_error() {
 test_the_sound_agent_passes_every_round() {
   # This request waits even if its write has failed.
   sed -i 's/ || exit$//' works.sh
-  drill 0 --etcd --max-gap 9s "${checks[@]}" --when-alone ./has-no-lock.sh -- sh -c 'echo >>/run/starts; exec ./agent.py'
+  drill 0 --etcd --max-gap 9s --down 11s "${checks[@]}" --when-alone ./has-no-lock.sh -- \
+    sh -c 'echo >>/run/starts; exec ./agent.py'
   holds '[.rounds[1:][] | select(.result == "passed") | .kind] | unique | length == 10'
-  holds '.rounds[1] | .members == ["etcd1"] and (.each_second | test("^[.x]+\\|[.x]+\\|[.x]+$"))'
+  holds '.rounds[1] | .members == ["etcd1"] and (.each_second | test("^[.x]+\\|[.x]{11,}\\|[.x]+$"))'
   [ "$(wc -l </run/starts)" = 1 ]
-}
-
-# tier: slow
-test_a_pinned_agent_fails_when_its_member_stays_down() {
-  with_defect pinned dead-process,flap-process
-  results_are 'dead-process:failed flap-process:passed'
-  holds '.rounds[1] | .summary == "never left etcd1" and (.hint | test("all members"))'
-}
-
-# tier: slow
-test_an_agent_without_timeouts_fails_only_when_its_member_is_silent() {
-  with_defect no-timeout dead-process,hung-process
-  results_are 'dead-process:passed hung-process:failed'
-  holds '.rounds[-1] | .stuck[0].process == "python3" and (.hint | test("deadline"))'
 }
 
 # tier: slow
 test_an_agent_that_requires_no_leader_fails_without_a_quorum() {
   checks=(--request 'echo $ETCDCTL_ENDPOINTS >>/run/endpoints; ./works.sh')
-  with_defect no-leader-requirement no-quorum
+  drill 3 --etcd --down 9s --kinds no-quorum "${checks[@]}" -- ./agent.py --defect no-leader-requirement
   results_are 'no-quorum:failed'
   holds '.rounds[1].hint | test("WithRequireLeader")'
   [ "$(tail -1 /run/endpoints)" = 10.77.0.12:2379,10.77.0.13:2379 ]
 }
 
 # tier: slow
-test_an_agent_must_stay_up_and_catch_up_and_is_restarted_only_if_it_stays_broken() {
-  with_defect exits-when-alone all-restart
-  holds '.rounds[1] | .result == "failed" and .summary == "exited"'
-  with_defect never-catches-up all-refused,dead-process
-  results_are 'all-refused:failed dead-process:passed'
+test_a_crash_after_the_last_recovery_fails_the_round_and_shows_its_cause() {
+  ends 3 playdead drill --etcd --down 10s --kinds all-refused --request ./works.sh --out record -- ./variants.py CrashesLate
+  says 'FAILED: exited' 'after the heal' 'service: panic: send on closed channel' 'log: record/output/2.txt'
+  not grep -q main.go <<<"$said"
+}
+
+# tier: slow
+test_drill_stops_if_its_one_restart_of_the_service_fails() {
+  drill 3 --etcd --down 5s --kinds all-refused,dead-host,election --request ./works.sh -- \
+    sh -c 'echo >>/run/starts; mkdir /run/initialized && exec ./agent.py --ttl 3 --defect exits-when-alone'
+  holds '[.rounds[1:][].code] == ["exited", "service-down", "not-run"]'
+  holds '.rounds[2].reasons[0] | test("restarted.*File exists")'
+  [ "$(wc -l </run/starts)" = 2 ]
+}
+
+# The lost watch has no events, and the fault drops its close.
+# tier: slow
+test_a_lost_watch_is_untested_and_the_service_is_restarted_for_the_next_round() {
+  drill 3 --etcd --down 6s --kinds all-silent,dead-host --request ./works.sh -- ./variants.py LosesWorker
+  holds '[.rounds[1:][].code] == ["watches-missing", "watches-missing"]'
   grep -q 'restarting it' drill.log
 }
 
 # tier: slow
-test_an_expired_lock_fails_the_checks_and_a_restart_of_all_members_keeps_the_lease() {
-  with_defect trusts-expired-lock all-silent,all-restart
-  results_are 'all-silent:failed all-restart:passed'
-  holds '.rounds[1].failed_check == "--always"'
-  drill 3 --etcd --max-gap 3s --kinds all-refused --request ./works.sh --when-alone ./has-no-lock.sh -- \
-    ./agent.py --defect trusts-expired-lock
-  holds '.rounds[1] | .result == "failed" and .failed_check == "--when-alone"'
+test_a_hung_member_renews_no_lease_and_causes_no_election() {
+  drill 3 --etcd --down 13s --kinds hung-process "${checks[@]}" -- sh -c '
+    etcdctl move-leader "$(etcdctl member list | grep ", etcd1," | cut -d, -f1)" && exec ./variants.py WaitsForRenewal'
+  holds '.rounds[1] | .code == "check-failed" and .failed_check == "--always"'
+  grep -q 'moving the leadership from etcd1' drill.log
+}
+
+# tier: slow
+test_a_service_that_never_registers_again_is_untested() {
+  drill 3 --etcd --down 6s --kinds all-refused --request ./works.sh -- ./variants.py RegistersOnce --ttl 4
+  holds '.rounds[1].code == "keys-missing"'
 }
 
 # tier: slow
 test_answers_from_a_cache_are_untested_although_a_check_uses_etcd() {
-  drill 3 --etcd --max-gap 3s --kinds dead-process,no-quorum --request 'etcdctl get x; curl -f 127.0.0.1:8000' -- \
-    ./agent.py --defect pinned
-  results_are 'dead-process:untested no-quorum:untested'
-  holds '.rounds[1].hint | test("writes a key")'
-  # The lease moves, but the quiet watch keeps polling the isolated member.
-  drill 3 --etcd --max-gap 3s --kinds no-quorum --request 'curl -f 127.0.0.1:8000' -- \
-    ./agent.py --defect no-leader-requirement
-  results_are 'no-quorum:untested'
-}
-
-# The watch has no events, and the frequent renewals of the lease move to another member.
-# tier: slow
-test_a_quiet_watch_must_move_too() {
-  sed -i 's/^RENEW_INTERVAL = .*/RENEW_INTERVAL = 0.1/' agent.py
-  # This request needs etcd, but not the watch. Only the member's metrics show that the watch has ended.
-  sed 's/^        while not (self.defect == "never-catches-up".*/        while etcd.members == sorted(etcd.members):/' \
-    agent.py >gives-up.py
-  holds_lock='curl -sf 127.0.0.1:8000/lock | grep -q .'
-  drill 3 --etcd --max-gap 3s --kinds dead-process --request "$holds_lock" -- python3 gives-up.py
-  holds '.rounds[1] | .result == "untested" and .summary == "its watch did not resume"'
-  drill 3 --etcd --max-gap 3s --kinds no-quorum --request 'curl -f 127.0.0.1:8000' -- \
-    ./agent.py --defect no-leader-requirement
-  results_are 'no-quorum:untested'
-  drill 0 --etcd --max-gap 3s --kinds dead-process,all-refused --request "$holds_lock" -- ./agent.py
-}
-
-# tier: slow
-test_a_helper_in_the_start_script_does_not_fail_over_for_the_service() {
-  drill 3 --etcd --max-gap 3s --kinds dead-process --request 'curl -f 127.0.0.1:8000' -- \
-    sh -c 'while sleep 0.2; do etcdctl put config x; done & exec ./agent.py --defect pinned'
-  holds '.rounds[-1] | .members == ["etcd1"] and .result == "untested"'
+  drill 3 --etcd --down 3s --kinds dead-process --request 'etcdctl get x; curl -f 127.0.0.1:8000' -- \
+    ./agent.py --defect pinned --ttl 100
+  holds '.rounds[1] | .code == "cached" and (.hint | test("writes a key"))'
 }
 
 # etcdctl keeps its connection to the isolated member, and its last frame there gets no reply.
@@ -187,9 +164,9 @@ test_a_watch_and_a_lease_on_different_members_each_get_their_turn() {
 test_a_url_names_the_cluster_of_a_running_service_and_gives_no_access_to_the_members() {
   start_cluster
   start_agent ./agent.py
-  ends 3 playdead drill --etcd=etcd://10.0.0.1:2379 --kinds dead-host,no-quorum,election,all-restart \
+  ends 3 playdead drill --etcd=etcd://10.0.0.1:2379 --down 8s --kinds hung-process,no-quorum,election,all-restart \
     --scope "pid:$agent" --request ./works.sh
-  says 'etcd at m1, m2, m3' 'ok, failover' '3 of 4 rounds' '--kinds dead-host'
+  says 'etcd at m1, m2, m3' 'ok, failover' '3 of 4 rounds' '--kinds hung-process'
   kill -0 "$agent"
   has_no_rules
 }
@@ -203,7 +180,7 @@ test_a_nodes_file_gives_access_and_a_namespace_can_be_the_service() {
     --request 'ip netns exec n4 curl -f 127.0.0.1:8000/config' --privileged
   results_are 'no-quorum:passed all-restart:untested all-refused:failed dead-host:untested'
   holds '.rounds[-3] | .unavailable and (.reasons[0] | test("no kill command"))'
-  holds '.rounds[-2].summary == "exited"'
+  holds '.rounds[-2].code == "exited"'
   becomes 'n1:yes/yes n2:yes/yes n3:yes/yes'
 }
 
@@ -224,7 +201,7 @@ commands.start = 'setsid sh -c "echo \\$\\$ >/run/n$i.pid; exec \$(cat /run/n$i.
 END
   done
   first=$(cat /run/n1.pid)
-  drill 0 --etcd --nodes nodes.toml --max-gap 12s --kinds no-quorum,election,all-restart --request ./works.sh -- ./agent.py
+  drill 0 --etcd --nodes nodes.toml --down 12s --kinds no-quorum,election,all-restart --request ./works.sh -- ./agent.py
   results_are 'no-quorum:passed election:passed all-restart:passed'
   [ "$(cat /run/n1.pid)" != "$first" ]
   becomes 'n1:yes/yes n2:yes/yes n3:yes/yes'
@@ -234,7 +211,8 @@ END
 # tier: slow
 test_with_a_url_drill_calls_sudo_itself() {
   start_cluster
-  ends 0 as_tester playdead drill --etcd=etcd://10.0.0.2:2379 --kinds dead-process,flap-host --request ./works.sh -- ./agent.py
+  ends 0 as_tester playdead drill --etcd=etcd://10.0.0.2:2379 --down 7s --kinds dead-process,flap-host \
+    --request ./works.sh -- ./agent.py
   ends 4 as_tester playdead drill --etcd --request ./works.sh -- ./agent.py
   says sudo
   has_no_rules

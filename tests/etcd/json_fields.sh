@@ -145,7 +145,7 @@ sample_stuck_client() {
 
 # The service exits at its first error, which keeps the round short.
 sample_etcd_drill() {
-  recorded drill drill --etcd --kinds dead-process -- \
+  recorded drill drill --etcd --down 3s --kinds dead-process -- \
     sh -c 'while curl -sf etcd1:2379/version; do echo; sleep 0.2; done' &&
     jq -e '.rounds[1]' last.json
 }

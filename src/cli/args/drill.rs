@@ -5,12 +5,14 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::builder::{PossibleValue, PossibleValuesParser};
+use clap::{Args, ValueEnum};
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::list::{List, ListParser, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
-use crate::drill::{DrillKind, Judge, Pattern, Request};
+use crate::drill::{DrillKind, Judge, Pattern, Plan, Request};
+use crate::error::Usage;
 use crate::fault::time::duration;
 use crate::fault::{
     FaultRequest, Host, Kind, Members, PeerSpec, Ports, ProgramScope, parse_hosts, parse_list, parse_peers,
@@ -25,6 +27,16 @@ const EXAMPLES: &str = "Examples:
   sudo playdead drill --etcd --request ./works.sh -- ./service
   playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client
   playdead drill db1:5432 --request http://localhost:8000/orders --strict -- ./app";
+
+const KINDS_HELP: &str = "Failures to test, e.g. dead-host,power-cycle";
+const KINDS_DETAILS: &str = "\
+The default is dead-process, hung-process, dead-host, forgotten and power-cycle. slow is also available.
+
+forgotten drops the packets of open connections, like a NAT that has lost its state. By default, it is skipped if a \
+command or service keeps no connection between operations. power-cycle is a host that hangs, dies and returns without \
+its connections. `playdead explain KIND` describes each of these failures.
+
+--etcd has its own rounds, and runs all of them by default:";
 
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
@@ -66,22 +78,9 @@ pub(crate) struct DrillArgs {
     /// must not bind the same port or share data. Cannot be used with --request or another scope.
     #[arg(short, long, value_name = "N", hide_short_help = true)]
     pub(crate) jobs: Option<NonZeroUsize>,
-    /// Failures to test, e.g. dead-host,power-cycle.
-    ///
-    /// The default is dead-process, hung-process, dead-host, forgotten and power-cycle. slow is also available.
-    ///
-    /// forgotten drops the packets of open connections, like a NAT that has lost its state. By default, it is skipped
-    /// if a command or service keeps no connection between operations. power-cycle is a host that hangs, dies and
-    /// returns without its connections. `playdead explain KIND` describes each of these failures.
-    ///
-    /// --etcd has its own rounds, and runs all of them by default. In dead-process, hung-process and dead-host, the
-    /// member in use fails only for the service. In no-quorum, it is cut off from the other members but still answers.
-    /// In election, the leader's host is dead for everyone. In flap-process and flap-host, the member in use fails for
-    /// 2s of every 4s. In all-refused and all-silent, the service loses every member while the cluster keeps running.
-    /// all-restart really kills and starts every member.
-    #[arg(long, value_enum, ignore_case = true, value_name = "KIND", value_delimiter = ',')]
-    #[arg(hide_possible_values = true)]
-    pub(crate) kinds: Vec<DrillKind>,
+    #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "KIND", value_delimiter = ',')]
+    #[arg(help = KINDS_HELP, long_help = kinds_long_help(), hide_possible_values = true)]
+    pub(crate) kinds: Vec<String>,
     /// How long each fault lasts [default: 10s].
     ///
     /// drill extends a fault if it needs more time to check --notice-within, --max-gap or --stuck-within. power-cycle
@@ -262,6 +261,21 @@ pub(crate) struct DrillArgs {
     pub(crate) tls: TlsArgs,
 }
 
+fn kind_names() -> PossibleValuesParser {
+    let mut names: Vec<_> = DrillKind::value_variants().iter().filter_map(ValueEnum::to_possible_value).collect();
+    for plan in Plan::all(true) {
+        if !names.iter().any(|name| name.get_name() == plan.name) {
+            names.push(PossibleValue::new(plan.name).help(plan.help));
+        }
+    }
+    names.into()
+}
+
+fn kinds_long_help() -> String {
+    let rounds: Vec<_> = Plan::all(true).iter().map(|plan| format!("  {:14}{}", plan.name, plan.help)).collect();
+    format!("{KINDS_HELP}.\n\n{KINDS_DETAILS}\n{}", rounds.join("\n"))
+}
+
 /// Returns the `HOST:PORT` of the URL.
 fn etcd_url(text: &str) -> Result<String, String> {
     match text.parse::<PeerSpec>().map(|peer| peer.host) {
@@ -279,6 +293,29 @@ fn check_command(text: &str) -> Result<String, String> {
 }
 
 impl DrillArgs {
+    /// The value of `--kinds` for a drill of one peer.
+    pub(crate) fn peer_kinds(&self) -> Result<Vec<DrillKind>, Usage> {
+        let parse =
+            |name: &String| DrillKind::from_str(name, true).map_err(|_| Usage(format!("--kinds {name} needs --etcd")));
+        self.kinds.iter().map(parse).collect()
+    }
+
+    /// The value of `--kinds` for `--etcd`.
+    pub(crate) fn plans(&self, has_private_lab: bool) -> Result<Vec<&'static Plan>, Usage> {
+        let all = Plan::all(has_private_lab);
+        let mut plans: Vec<&Plan> = Vec::new();
+        for name in &self.kinds {
+            let Some(plan) = all.iter().find(|plan| plan.name.eq_ignore_ascii_case(name)) else {
+                let known: Vec<_> = all.iter().map(|plan| plan.name).collect();
+                return Err(Usage(format!("{name} is not a round of --etcd; rounds: {}", known.join(", "))));
+            };
+            if !plans.iter().any(|earlier| earlier.name == plan.name) {
+                plans.push(plan);
+            }
+        }
+        Ok(if plans.is_empty() { all } else { plans })
+    }
+
     pub(crate) fn jobs(&self) -> usize {
         self.jobs.map_or(1, NonZeroUsize::get)
     }

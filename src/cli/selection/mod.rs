@@ -144,7 +144,7 @@ fn needs_lab_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
 fn lacks_port_of_lab_member(verb: &Verb) -> bool {
     let is_process = |kind: &DrillKind| matches!(kind, DrillKind::DeadProcess | DrillKind::HungProcess);
     let peers = match (verb, verb.fault()) {
-        (Verb::Drill(args), _) if args.kinds.is_empty() || args.kinds.iter().any(is_process) => {
+        (Verb::Drill(args), _) if args.kinds.is_empty() || args.peer_kinds().iter().flatten().any(is_process) => {
             args.fault_request().peers
         }
         (_, Some(fault)) if fault.kind.needs_port() => fault.args.peers(),

@@ -149,7 +149,7 @@ fn authority(url: &str) -> &str {
 }
 
 /// The gateway writes 64-bit numbers as strings, and omits zeros.
-fn number(value: &Value) -> Option<u64> {
+pub(super) fn number(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| value.as_str()?.parse().ok()).filter(|number| *number != 0)
 }
 
@@ -266,6 +266,14 @@ impl<'a> Client<'a> {
         }
     }
 
+    pub(crate) fn move_leader(&mut self, successor: u64) -> Result<(), QueryError> {
+        self.request("/v3/maintenance/transfer-leadership", &json!({ "targetID": successor.to_string() })).map(drop)
+    }
+
+    pub(super) fn request(&mut self, path: &str, body: &Value) -> Result<Value, QueryError> {
+        parse(&self.call(path, &body.to_string())?)
+    }
+
     /// Sends a gateway request, and logs in if the server demands it.
     fn call(&mut self, path: &str, body: &str) -> Result<Response, QueryError> {
         let token = lock(&TOKENS).get(&self.endpoint.address).cloned();
@@ -316,36 +324,6 @@ fn suggest_http_port(mut error: QueryError) -> QueryError {
     error
 }
 
-/// The watches of all clients of one member.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Watches {
-    pub(crate) open: u64,
-    /// The watch streams that the member's process has ever accepted.
-    pub(crate) streams_started: u64,
-    /// When that process started, in Unix time.
-    pub(crate) process_start: u64,
-}
-
-pub(crate) fn count_watches(endpoint: &Endpoint) -> Result<Watches, QueryError> {
-    let response = get(endpoint, "/metrics")?;
-    parse_watches(&response.body).ok_or_else(|| QueryError::Unexpected(response.summary()))
-}
-
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "these metrics are counts and a time")]
-fn parse_watches(metrics: &str) -> Option<Watches> {
-    let value = |prefix: &str| {
-        let line = metrics.lines().find(|line| line.starts_with(prefix))?;
-        // Large numbers have an exponent.
-        Some(line.rsplit(' ').next()?.parse::<f64>().ok()? as u64)
-    };
-    Some(Watches {
-        open: value("etcd_debugging_mvcc_watcher_total ")?,
-        streams_started: value(r#"grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch""#)
-            .unwrap_or_default(),
-        process_start: value("process_start_time_seconds ").unwrap_or_default(),
-    })
-}
-
 fn parse_metrics(metrics: &str) -> Option<Status> {
     let after = |prefix: &str| metrics.lines().find_map(|line| line.strip_prefix(prefix));
     let id = after("etcd_server_id{server_id=\"")?.split('"').next()?.to_owned();
@@ -360,24 +338,4 @@ fn parse_metrics(metrics: &str) -> Option<Status> {
         is_learner,
         alarms: Vec::new(),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn watches_are_read_from_the_metrics() {
-        let metrics = r#"# TYPE etcd_debugging_mvcc_watcher_total gauge
-etcd_debugging_mvcc_slow_watcher_total 9
-etcd_debugging_mvcc_watcher_total 2
-grpc_server_started_total{grpc_method="Watch",grpc_service="grpc.health.v1.Health",grpc_type="server_stream"} 9
-grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 1.000003e+06
-process_start_time_seconds 1.79869697535e+09"#;
-        assert_eq!(
-            parse_watches(metrics),
-            Some(Watches { open: 2, streams_started: 1_000_003, process_start: 1_798_696_975 })
-        );
-        assert_eq!(parse_watches("404 page not found"), None);
-    }
 }

@@ -19,6 +19,7 @@ mod tls;
 mod zookeeper;
 
 pub(super) mod etcd;
+pub(super) mod etcd_usage;
 
 pub(crate) use answer::{Answer, Live, Quorum, Replication, Standby};
 pub(crate) use driver::Question;

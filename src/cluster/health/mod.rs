@@ -7,6 +7,7 @@
 mod command;
 mod cross_check;
 mod deadlock;
+mod etcd_member;
 mod member;
 mod membership;
 mod monitor;
@@ -14,11 +15,10 @@ mod replication;
 mod role;
 mod snapshot;
 mod udp;
-mod watches;
 
 pub(crate) use deadlock::stateful_set_deadlock;
+pub(crate) use etcd_member::EtcdMember;
 pub(crate) use member::{HealthQuery, answer_query};
 pub(crate) use monitor::{HEALTH_TIMEOUT, Observer, check_health, poll_health, validate_members};
 pub(crate) use role::Role;
 pub(crate) use snapshot::Snapshot;
-pub(crate) use watches::watches_of;

@@ -10,13 +10,13 @@ use super::process::{Launcher, Party, Process};
 use crate::drill::spec::Patterns;
 use crate::fault::time::text;
 use crate::linux::thread::lock;
+use crate::record::outcome::CheckKind;
 
 /// The least time between two starts.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 pub(in crate::drill) struct Check {
-    /// The option that has named the command.
-    pub(in crate::drill) option: &'static str,
+    pub(in crate::drill) kind: CheckKind,
     command: String,
     limit: Duration,
     /// `None` while the check is off.
@@ -33,8 +33,8 @@ pub(in crate::drill) struct CheckRun {
 }
 
 impl Check {
-    pub(in crate::drill) fn new(option: &'static str, command: &str, limit: Duration) -> Self {
-        Self { option, command: command.to_owned(), limit, next_start: None, running: None, runs: Vec::new() }
+    pub(in crate::drill) fn new(kind: CheckKind, command: &str, limit: Duration) -> Self {
+        Self { kind, command: command.to_owned(), limit, next_start: None, running: None, runs: Vec::new() }
     }
 
     /// Forgets the earlier runs.
@@ -56,13 +56,13 @@ impl Check {
 
     pub(super) fn poll(&mut self, launcher: &mut Launcher, log: &Arc<Mutex<Log>>) -> Result<()> {
         if let Some(run) = self.take_ended_run()? {
-            lock(log).write(self.option, run.failure.as_deref().unwrap_or("ok"));
+            lock(log).write(self.kind.option(), run.failure.as_deref().unwrap_or("ok"));
             self.runs.push(run);
         }
 
         if self.running.is_none() && self.next_start.is_some_and(|start| Instant::now() >= start) {
             let log = Arc::clone(log);
-            let source = format!("{} output", self.option);
+            let source = format!("{} output", self.kind.option());
             let on_line = move |_, line: &str, _| lock(&log).write(&source, line);
             self.running = Some(launcher.spawn(&self.command, Party::Check, on_line)?);
             self.next_start = Some(Instant::now() + INTERVAL);

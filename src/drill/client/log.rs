@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use super::messages::Messages;
 use crate::drill::judge::{Activity, Observed, Trace};
 use crate::drill::spec::{Class, Judge, Pattern, Patterns, Stream};
 use crate::linux::process::output::unnamed_file;
@@ -32,6 +33,8 @@ pub(in crate::drill) struct Log {
     pub(in crate::drill) last_redirect: Option<Duration>,
     /// The first line that [`Patterns::may_miss_error`] has flagged.
     pub(in crate::drill) missed_error: Option<String>,
+    /// Only with `--etcd`.
+    pub(in crate::drill) messages: Option<Messages>,
     pub(in crate::drill) transcript: File,
     transcript_bytes: usize,
 }
@@ -81,6 +84,7 @@ impl Log {
             accepts_redirects: true,
             last_redirect: None,
             missed_error: None,
+            messages: None,
             transcript: unnamed_file().context("cannot create a temporary file for the client's output")?,
             transcript_bytes: 0,
         })
@@ -88,6 +92,9 @@ impl Log {
 
     pub(super) fn add_line(&mut self, at: Duration, stream: Stream, line: &str, is_complete: bool) {
         self.write(if stream == Stream::Stdout { "stdout" } else { "stderr" }, line);
+        if let Some(messages) = &mut self.messages {
+            messages.add(line);
+        }
         if !is_complete || !matches!(self.judge, None | Some(Judge::Lines)) {
             return;
         }
@@ -111,7 +118,9 @@ impl Log {
             self.trace.clear_events();
         }
         let is_command = self.judge == Some(Judge::ExitCode);
-        let last_line_suffix = || Some(suffix(printed.error_match.as_ref().or(printed.last_line.as_ref())));
+        let crash = self.messages.as_mut().and_then(Messages::end_at_crash);
+        let last_line_suffix =
+            || Some(suffix(crash.as_ref().or(printed.error_match.as_ref()).or(printed.last_line.as_ref())));
         let failure = if is_command { printed.failure(&self.patterns, code == 0) } else { last_line_suffix() };
         let observed = failure.map_or(Observed::Success, |details| {
             let exited = self.last_exit.insert(format!("exited with code {code}{details}"));

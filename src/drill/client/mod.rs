@@ -3,6 +3,7 @@
 mod checks;
 mod http;
 mod log;
+mod messages;
 mod output;
 mod process;
 mod requests;
@@ -16,6 +17,7 @@ use anyhow::Result;
 pub(super) use self::checks::Check;
 pub(super) use self::log::Log;
 use self::log::message;
+pub(super) use self::messages::Messages;
 use self::process::{Launcher, Party, Process};
 pub(super) use self::requests::Overlap;
 use self::requests::Requests;
@@ -51,7 +53,10 @@ pub(super) struct Client {
     start: Instant,
     /// The end of the last poll. A pause after it is not recorded yet.
     pub(super) last_poll: Duration,
-    next_start: Instant,
+    /// `None` after an exit that is final until [`end`](Self::end) is called.
+    next_start: Option<Instant>,
+    /// Whether a long-running client is started again when it exits.
+    is_supervised: bool,
     next_sample: Instant,
     /// Whether to sample as often as possible, to measure the short connections of a command.
     pub(super) samples_densely: bool,
@@ -95,7 +100,8 @@ impl Client {
             log: Arc::new(Mutex::new(Log::new(start, judge, drill.patterns.clone())?)),
             start,
             last_poll: Duration::ZERO,
-            next_start: start,
+            next_start: Some(start),
+            is_supervised: drill.etcd.is_none() || drill.limits.allows_restart,
             next_sample: start,
             samples_densely: false,
             last_line: None,
@@ -110,9 +116,8 @@ impl Client {
         self.start.elapsed()
     }
 
-    /// Begins the log of another round, and returns the previous one. The client keeps running.
+    /// Begins the log of another round, and returns the previous one. The client and its requests keep running.
     pub(super) fn start_new_log(&mut self) -> Result<Log> {
-        self.abandon_requests();
         if let Some((_, operation)) = &mut self.run {
             *operation = None;
         }
@@ -121,6 +126,10 @@ impl Client {
         self.last_poll = Duration::ZERO;
         let mut new = Log::new(self.start, log.judge, self.launcher.patterns.clone())?;
         new.accepts_redirects = log.accepts_redirects;
+        new.messages = Some(Messages::default());
+        if let Some(requests) = &mut self.requests {
+            requests.continue_in(&mut new);
+        }
         Ok(std::mem::replace(&mut log, new))
     }
 
@@ -191,9 +200,12 @@ impl Client {
             }
             log.add_exit(exited, code, &printed);
             self.last_line = printed.last_line;
-            self.next_start = Instant::now() + RERUN_PAUSE;
+            let is_rerun = self.is_supervised || log.judge == Some(Judge::ExitCode);
+            self.next_start = is_rerun.then(|| Instant::now() + RERUN_PAUSE);
         }
-        if let Some(command) = self.command.as_ref().filter(|_| self.run.is_none() && Instant::now() >= self.next_start)
+        if let Some(command) = &self.command
+            && self.run.is_none()
+            && self.next_start.is_some_and(|start| Instant::now() >= start)
         {
             let log = Arc::clone(&self.log);
             let start = self.start;
@@ -246,6 +258,10 @@ impl Client {
         self.launcher.observer.is_peer_absent()
     }
 
+    pub(super) fn has_exited_for_good(&self) -> bool {
+        self.next_start.is_none()
+    }
+
     pub(super) fn last_line(&self) -> Option<String> {
         self.run.as_ref().map_or_else(|| self.last_line.as_deref().map(message), |(process, _)| process.last_line())
     }
@@ -257,6 +273,7 @@ impl Client {
     /// Ends the client's process group and its requests. The next [`poll`](Self::poll) starts it again.
     pub(super) fn end(&mut self) -> Result<()> {
         self.abandon_requests();
+        self.next_start.get_or_insert_with(Instant::now);
         let Some((process, operation)) = self.run.take() else { return Ok(()) };
         if let Some(operation) = operation {
             self.log().trace.abandon_operation(operation);

@@ -137,6 +137,13 @@ impl Requests {
         }
     }
 
+    /// Killing a request could let its write arrive after that of the next one, which would then wait in vain.
+    pub(super) fn continue_in(&mut self, log: &mut Log) {
+        for (operation, _) in &mut self.pending {
+            *operation = log.trace.begin_operation(Duration::ZERO);
+        }
+    }
+
     pub(super) fn abandon_all(&mut self, log: &Mutex<Log>) {
         for (operation, _) in self.pending.drain(..) {
             lock(log).trace.abandon_operation(operation);

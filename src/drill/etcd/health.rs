@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::Etcd;
 use crate::cleanup::cancel::CancelToken;
 use crate::cluster::Snapshot;
-use crate::drill::spec::Action;
+use crate::drill::spec::Effect;
 use crate::linux::thread::lock;
 
 const MIN_PAUSE: Duration = Duration::from_millis(400);
@@ -29,7 +29,7 @@ struct HealthCheck {
     with_quorum: Vec<String>,
     /// The members that respond, and are known to have no quorum.
     isolated: Vec<String>,
-    are_all_down: bool,
+    down: Vec<String>,
     summary: String,
 }
 
@@ -61,7 +61,7 @@ impl HealthCheck {
             is_healthy: snapshot.is_healthy(),
             with_quorum: snapshot.with_quorum().into_iter().map(str::to_owned).collect(),
             isolated: isolated.map(|view| view.node.clone()).collect(),
-            are_all_down: views.iter().all(|view| view.live() == Some(false)),
+            down: views.iter().filter(|view| view.live() == Some(false)).map(|view| view.node.clone()).collect(),
             summary: snapshot.summary(),
         }
     }
@@ -74,18 +74,18 @@ impl HealthCheck {
             is_healthy: false,
             with_quorum: Vec::new(),
             isolated: Vec::new(),
-            are_all_down: false,
+            down: Vec::new(),
             summary,
         }
     }
 
-    fn shows(&self, action: Action, victim: &String) -> bool {
+    fn shows(&self, effect: Effect, victim: &String) -> bool {
         let has_other_leader = self.leadership.as_ref().is_some_and(|(leader, _)| leader != victim);
-        match action {
-            Action::Isolate => has_other_leader && self.isolated.contains(victim),
-            Action::Unplug => has_other_leader && !self.with_quorum.contains(victim),
-            Action::Restart => self.are_all_down,
-            Action::Fault(_) | Action::Flap(_) => true,
+        match effect {
+            Effect::Isolated => has_other_leader && self.isolated.contains(victim),
+            Effect::Deposed => has_other_leader && !self.with_quorum.contains(victim),
+            Effect::Down => self.down.contains(victim),
+            Effect::Blocked | Effect::Flapping => false,
         }
     }
 }
@@ -94,6 +94,11 @@ impl HealthLog {
     /// What the latest check has found.
     pub(in crate::drill) fn summary(&self) -> String {
         lock(&self.0).last().map_or("no health check has ended".into(), |check| check.summary.clone())
+    }
+
+    pub(in crate::drill) fn leader(&self) -> Option<String> {
+        let (leader, _) = lock(&self.0).last()?.leadership.clone()?;
+        Some(leader)
     }
 
     /// The leader, if the last two checks began after `since` and found all members healthy under it.
@@ -110,13 +115,14 @@ impl HealthLog {
         lock(&self.0).iter().find(|check| check.start > since && check.leadership.is_some()).map(|check| check.end)
     }
 
-    /// The end of the first check after `since` that showed the failure. `None` if the victim still had a quorum later,
+    /// The end of the first check after `since` that showed the failure. `None` if a victim still had a quorum later,
     /// because the failure then did not last.
-    pub(in crate::drill) fn confirmation(&self, action: Action, victim: &String, since: Instant) -> Option<Instant> {
+    pub(in crate::drill) fn confirmation(&self, effect: Effect, victims: &[String], since: Instant) -> Option<Instant> {
         let checks = lock(&self.0);
         let later = &checks[checks.partition_point(|check| check.start < since)..];
-        let first = later.iter().position(|check| check.shows(action, victim))?;
-        let has_lasted = later[first..].iter().all(|check| !check.with_quorum.contains(victim));
+        let first = later.iter().position(|check| victims.iter().all(|victim| check.shows(effect, victim)))?;
+        let has_lasted =
+            later[first..].iter().flat_map(|check| &check.with_quorum).all(|member| !victims.contains(member));
         has_lasted.then_some(later[first].end)
     }
 
@@ -157,7 +163,7 @@ mod tests {
                 is_healthy: with_quorum.len() == 3,
                 with_quorum: names(with_quorum),
                 isolated: names(isolated),
-                are_all_down: *text == "-",
+                down: names("123").into_iter().filter(|name| !text.contains(name)).collect(),
                 summary: String::new(),
             }
         };
@@ -167,20 +173,21 @@ mod tests {
     #[test]
     fn a_failure_is_confirmed_only_if_it_is_seen_and_lasts() {
         let zero = Instant::now();
-        for (action, checks, is_confirmed) in [
-            (Action::Isolate, &["1123", "-/123", "223/1"][..], true),
-            (Action::Isolate, &["1123", "1123"], false),
-            (Action::Isolate, &["223"], false),
-            (Action::Isolate, &["-/123"], false),
-            (Action::Isolate, &["223/1", "2123"], false),
-            (Action::Unplug, &["-/23", "223"], true),
-            (Action::Unplug, &["-/23"], false),
-            (Action::Unplug, &["2123"], false),
-            (Action::Restart, &["-"], true),
-            (Action::Restart, &["-/2"], false),
+        for (effect, checks, is_confirmed) in [
+            (Effect::Isolated, &["1123", "-/123", "223/1"][..], true),
+            (Effect::Isolated, &["1123", "1123"], false),
+            (Effect::Isolated, &["223"], false),
+            (Effect::Isolated, &["-/123"], false),
+            (Effect::Isolated, &["223/1", "2123"], false),
+            (Effect::Deposed, &["-/23", "223"], true),
+            (Effect::Deposed, &["-/23"], false),
+            (Effect::Deposed, &["2123"], false),
+            (Effect::Down, &["-"], true),
+            (Effect::Down, &["-/2"], false),
         ] {
-            let confirmation = log(zero, checks).confirmation(action, &"1".into(), zero);
-            assert_eq!(confirmation.is_some(), is_confirmed, "{action:?} {checks:?}");
+            let victims = if effect == Effect::Down { vec!["1".into(), "2".into()] } else { vec!["1".into()] };
+            let confirmation = log(zero, checks).confirmation(effect, &victims, zero);
+            assert_eq!(confirmation.is_some(), is_confirmed, "{effect:?} {checks:?}");
         }
     }
 

@@ -1,6 +1,5 @@
 //! The lab of one drill. Its own guard removes it even if drill is killed.
 
-use std::io::{self, Write};
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
@@ -8,7 +7,6 @@ use anyhow::Result;
 
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{CleanupAction, Guard};
-use crate::cleanup::work::WorkDirectory;
 use crate::cluster::wait_for_lab;
 use crate::lab::{self, Layout, Options, OwnerLock, PRIVATE_PREFIX};
 
@@ -26,10 +24,6 @@ pub(super) struct PrivateLab {
 
 impl PrivateLab {
     pub(super) fn start(binary: Option<&Path>) -> Result<Self> {
-        for note in lab::remove_abandoned(WorkDirectory::of_command) {
-            let _ = writeln!(io::stderr(), "playdead: note: {note}");
-        }
-
         let name = format!("{PRIVATE_PREFIX}{:08x}", fastrand::u32(..));
         let mut private = Self { name, version: None, guard: Guard::start()?, lock: None };
         private.guard.add(private.removal())?;

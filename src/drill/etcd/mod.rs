@@ -1,8 +1,8 @@
 //! The cluster of `drill --etcd`: its members, and what drill can do to them.
 
+mod census;
 mod health;
 mod lab;
-mod watches;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,24 +12,23 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
+pub(super) use self::census::{CensusLog, take_censuses};
 pub(super) use self::health::{HealthLog, watch_health};
 use self::lab::PrivateLab;
-pub(super) use self::watches::{WatchLog, poll_watches};
 use crate::cleanup::guard::{CleanupAction, Script};
 use crate::cleanup::node_action::node_variables;
 use crate::cleanup::verb::Verb;
 use crate::cluster::{
-    Check, Cluster, EtcdCluster, EtcdRoutes, Evidence, HEALTH_TIMEOUT, Node, Observer, OtherNames, Snapshot, Watches,
-    check_health, lab_nodes, watches_of,
+    Check, Cluster, EtcdCluster, EtcdMember, EtcdRoutes, Evidence, HEALTH_TIMEOUT, Node, Observer, OtherNames,
+    Snapshot, check_health, lab_nodes,
 };
-use crate::drill::spec::{Action, EtcdPlan, Victims};
+use crate::drill::spec::{Demand, Need, Plan};
 use crate::error::Usage;
 use crate::fault::{Members, PeerSpec, joined};
 use crate::inject::NetnsTarget;
+use crate::linux::netlink::sockets::{Ends, abort_connections};
 
-/// With fewer members, the others lose their quorum when one fails.
-const FAULT_TOLERANT_SIZE: usize = 3;
-const METRICS_TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct Etcd {
     members: Vec<Member>,
@@ -132,39 +131,45 @@ impl Etcd {
         check_health(Evidence::Active, &self.checked, self.observer.as_slice(), HEALTH_TIMEOUT)
     }
 
-    fn watches_of(&self, name: &str) -> Result<Watches> {
-        let member = self.members.iter().find(|member| member.node.name == name).context("unknown member")?;
-        watches_of(&self.checked, &member.node, self.observer.as_ref(), METRICS_TIMEOUT)
+    pub(super) fn member(&self, name: &str) -> Result<EtcdMember<'_>> {
+        let Member { node, .. } =
+            self.members.iter().find(|member| member.node.name == name).context("unknown member")?;
+        Ok(EtcdMember { cluster: &self.checked, node, observer: self.observer.as_ref(), timeout: REQUEST_TIMEOUT })
     }
 
-    /// Why a round cannot be applied to this cluster.
-    pub(super) fn obstacle(&self, plan: EtcdPlan) -> Option<String> {
-        let needed = match plan.action {
-            Action::Isolate | Action::Unplug => FAULT_TOLERANT_SIZE,
-            Action::Fault(_) if plan.victims == Victims::InUse => 2,
-            Action::Fault(_) | Action::Flap(_) | Action::Restart => 1,
-        };
-        if self.members.len() < needed {
-            return Some(format!("this round needs {needed} members, but the cluster has {}", self.members.len()));
-        }
-
-        let is_unlocated = self.members.iter().any(|member| member.node.location.is_none());
-        if plan.fault_of_service().is_none() && is_unlocated {
-            return Some("drill has no access to the members; describe them in a nodes file, and use --nodes".into());
-        }
-        if plan.action == Action::Restart {
-            let error = self.actions(Verb::Kill).and(self.actions(Verb::Start)).err()?;
-            return Some(format!("{error:#}"));
-        }
-        None
+    /// Ends the members' side of connections that the service has ended. A fault may have dropped the close, and the
+    /// member would then count their watches until its next keepalive.
+    pub(super) fn drop_connections(&self, members: &[String], ended: &[Ends]) -> Result<()> {
+        members.iter().try_for_each(|member| abort_connections(&self.checked.target(member)?.ns, ended))
     }
 
-    /// The actions that apply `verb` to each member.
-    pub(super) fn actions(&self, verb: Verb) -> Result<Vec<CleanupAction>> {
+    /// Fails if the round cannot be applied to this cluster.
+    pub(super) fn check_needs(&self, plan: &Plan) -> Result<()> {
+        for need in plan.needs() {
+            let size = self.members.len();
+            let needed = match need {
+                Need::Access(needed) => needed,
+                _ if plan.demand == Demand::Failover => 2,
+                _ => 1,
+            };
+            ensure!(size >= needed, "this round needs {needed} members, but the cluster has {size}");
+            ensure!(
+                matches!(need, Need::Nothing) || self.members.iter().all(|member| member.node.location.is_some()),
+                "drill has no access to the members; describe them in a nodes file, and use --nodes"
+            );
+            if let Need::Verb(verb) = need {
+                self.actions(verb, &self.names())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The actions that apply `verb` to these members.
+    pub(super) fn actions(&self, verb: Verb, names: &[String]) -> Result<Vec<CleanupAction>> {
         let mut actions = Vec::new();
-        for Member { node, .. } in &self.members {
+        for name in names {
+            let node = self.member(name)?.node;
             let Some(action) = CleanupAction::on_node(node, verb, |command| self.script(node, command))? else {
-                let name = &node.name;
                 let verb = verb.name();
                 bail!("node {name} has no {verb} command; set nodes.{name}.commands.{verb}");
             };
@@ -185,9 +190,9 @@ impl Etcd {
         })
     }
 
-    /// False for the private lab.
-    pub(super) fn outlives_drill(&self) -> bool {
-        self.lab.is_none()
+    /// Whether this is the private lab, which has no other clients and ends with the drill.
+    pub(super) fn is_private(&self) -> bool {
+        self.lab.is_some()
     }
 }
 

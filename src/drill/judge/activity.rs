@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use crate::fault::Contact;
 use crate::id::{Inode, ProcessId};
 use crate::inject::{Exchange, Flow, PeerConnection, Sample};
@@ -18,7 +20,7 @@ const MAX_ACK_DELAY: Duration = Duration::from_millis(200);
 /// Two samples of one timer can disagree by this much about when it expires.
 const TIMER_JITTER: Duration = Duration::from_millis(100);
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::drill) struct Activity {
     exchanges: Vec<TimedExchange>,
     /// Every connection with the peer that a sample has shown as connecting or established.
@@ -35,20 +37,21 @@ pub(in crate::drill) struct Activity {
     /// See [`Sample::has_whole_namespace`].
     pub(super) has_whole_namespace: bool,
     /// The [`Sample::bystanders`], each with the last sample that had it.
+    #[serde(skip)]
     pub(super) bystanders: BTreeMap<(ProcessId, String), Duration>,
     /// The other programs that count as part of the client.
     pub(in crate::drill) followed: Vec<String>,
 }
 
 /// An exchange that happened between the samples at `after` and `before`.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct TimedExchange {
     pub(super) after: Duration,
     pub(super) before: Duration,
     pub(super) exchange: Exchange,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Connection {
     /// Its state in the last sample that had it.
     pub(super) last: PeerConnection,
@@ -67,7 +70,7 @@ pub(super) struct Connection {
 }
 
 /// The new data that one sample has shown on a connection.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Transfer {
     pub(super) at: Duration,
     pub(super) bytes_written: u64,
@@ -76,7 +79,7 @@ pub(super) struct Transfer {
     pub(super) messages_received: u64,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct TimerChange {
     at: Duration,
     timer: Option<TcpTimer>,
@@ -84,7 +87,7 @@ struct TimerChange {
 }
 
 /// The samples in which the client's last write had no reply. The next write begins a new wait.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Wait {
     pub(super) from: Duration,
     pub(super) until: Duration,
@@ -92,7 +95,7 @@ pub(super) struct Wait {
     pub(super) unacknowledged: Option<Span>,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Span {
     pub(super) from: Duration,
     pub(super) until: Duration,
@@ -134,7 +137,7 @@ impl Activity {
     }
 
     /// The traffic with the peers only, of which those at `failing` remain peers.
-    pub(in crate::drill) fn focused_on(&self, failing: &BTreeSet<SocketAddr>) -> Self {
+    pub(super) fn focused_on(&self, failing: &BTreeSet<SocketAddr>) -> Self {
         let mut focused = self.clone();
         focused.exchanges.retain(|timed| timed.exchange.is_peer);
         for TimedExchange { exchange, .. } in &mut focused.exchanges {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Assume, Evidence, Trace, ms};
 use crate::drill::spec::DrillKind;
-use crate::record::{EtcdRound, RoundReport, RoundResult};
+use crate::record::{RoundReport, RoundResult};
 
 /// If a pause delays the heal by more than this, the client has faced a longer outage than the user asked for.
 const MAX_HEAL_DELAY: Duration = Duration::from_secs(1);
@@ -30,8 +30,7 @@ impl Evidence<'_> {
         if best.result != RoundResult::Passed {
             return best;
         }
-        // The summary of a round of `--etcd` has a time too.
-        RoundReport { etcd: worst.etcd.clone(), ..with_times_of(&worst, best) }
+        with_times_of(&worst, best)
     }
 
     /// When the fault took effect. A pause may have delayed the timestamp of the commit.
@@ -72,10 +71,6 @@ impl Evidence<'_> {
     /// The part of a slow recovery that a late heal may hide, because the client's backoff ran on under the fault.
     pub(super) fn hidden_recovery_time(&self) -> Duration {
         let Some(healed) = self.fault.healed else { return Duration::ZERO };
-        if self.fault.etcd.is_some() && !self.fault.kind.allows_waiting() {
-            // The service had to work before the heal, so it was not backing off.
-            return Duration::ZERO;
-        }
         match self.assume {
             Assume::Best => Duration::ZERO,
             Assume::Worst => self.overrun(healed).min(self.trace.pauses.paused(self.fault.requested, healed)),
@@ -110,8 +105,6 @@ fn undecided(report: RoundReport, trace: &Trace) -> RoundReport {
     // The deciding pause may be older than the fault.
     let paused_ms = ms(trace.pauses.total());
     let paused = paused_ms / 1e3;
-    let summary = "drill itself was paused".into();
-    let etcd = report.etcd.clone().map(|etcd| EtcdRound { summary, failover_ms: None, was_missed: false, ..etcd });
     RoundReport {
         result: RoundResult::Untested,
         reasons: vec![format!("drill itself was paused for {paused:.2} s, which could have decided this round")],
@@ -126,7 +119,6 @@ fn undecided(report: RoundReport, trace: &Trace) -> RoundReport {
         failover_to: None,
         offline: false,
         moved_to: None,
-        etcd,
         ..report
     }
 }

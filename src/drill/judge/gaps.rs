@@ -8,6 +8,14 @@ use super::activity::TimedExchange;
 use super::{Assume, Evidence, MARGIN};
 use crate::inject::Flow;
 
+/// Errors have stopped only if none has come for `least`, and for twice as long as their longest interval, because a
+/// client may choose its server at random.
+pub(super) fn have_stopped(errors: &[Duration], least: Duration, now: Duration) -> bool {
+    let Some(&last_error) = errors.last() else { return true };
+    let longest_interval = errors.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max().unwrap_or_default();
+    now >= last_error + least.max(longest_interval * 2)
+}
+
 impl Evidence<'_> {
     /// The longest time without a success, from the last one before the fault to the end of the round.
     pub(super) fn longest_gap(&self) -> Duration {
@@ -38,19 +46,10 @@ impl Evidence<'_> {
         events.filter(|event| event.error().is_some()).map(|event| event.at).collect()
     }
 
-    /// Errors have stopped only if none has come for `least`, and for twice as long as their longest interval, because a
-    /// client may choose its server at random.
-    pub(super) fn have_errors_stopped(&self, least: Duration) -> bool {
-        let errors = self.errors_during_fault();
-        let Some(&last_error) = errors.last() else { return true };
-        let longest_interval = errors.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max().unwrap_or_default();
-        self.fault.ended() >= last_error + least.max(longest_interval * 2)
-    }
-
     /// Whether the client had successes under the fault, and later errors that did not stop.
     pub(super) fn is_partly_down(&self) -> bool {
         self.has_success_before_last_error(self.earliest_success_during_fault())
-            && !self.have_errors_stopped(self.pace.settle)
+            && !have_stopped(&self.errors_during_fault(), self.pace.settle, self.fault.ended())
     }
 
     /// The same, except for a client that only succeeds until its first error, as one with a stale cache does.

@@ -1,6 +1,7 @@
 //! Which members of a cluster the client uses. Here, every member counts as a peer.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use super::activity::{Activity, Connection, TimedExchange};
 use super::usage::{has_unrequested_messages, is_stream};
 use crate::inject::Flow;
+use crate::linux::netlink::sockets::{Ends, TcpState};
 
 /// A gRPC client connects to every member, and exchanges settings with each within this time.
 const HANDSHAKE: Duration = Duration::from_millis(500);
@@ -53,6 +55,15 @@ impl Activity {
         established.map(|connection| connection.last.tcp.remote).collect()
     }
 
+    /// The connections that the client has closed or lost, each with the peer's address first.
+    pub(in crate::drill) fn ended_connections(&self) -> Vec<Ends> {
+        let ended = self
+            .connections
+            .iter()
+            .filter(|one| one.closed.is_some() || matches!(one.last.tcp.state, TcpState::Closed | TcpState::CloseWait));
+        ended.filter(|one| one.last.tcp.written > 0).map(|one| (one.last.tcp.remote, one.last.tcp.local)).collect()
+    }
+
     /// The endpoints whose open connections have carried a stream of frequent events after `since`.
     pub(in crate::drill) fn stream_sources(&self, since: Duration) -> BTreeSet<SocketAddr> {
         let now = self.last_sample();
@@ -62,31 +73,33 @@ impl Activity {
         streams.map(|connection| connection.last.tcp.remote).collect()
     }
 
-    /// Whether an endpoint other than the `excluded` has sent messages after `since` that the client had not asked for.
+    /// Whether an endpoint other than the `excluded` has sent messages in this time that the client had not asked for.
     /// A watch that has moved may share its new connection with requests, and then is not a stream.
-    pub(in crate::drill) fn has_events(&self, since: Duration, excluded: &BTreeSet<SocketAddr>) -> bool {
-        let now = self.last_sample();
+    pub(super) fn has_events(&self, during: &Range<Duration>, excluded: &BTreeSet<SocketAddr>) -> bool {
         let mut others = self.connections.iter().filter(|connection| !excluded.contains(&connection.last.tcp.remote));
         others.any(|connection| {
-            connection.lifetime() >= LASTING && has_unrequested_messages(connection.transfers(since, now))
+            // Later requests must not outweigh the events.
+            let mut ends = successors(Some(connection.first_seen + LASTING), |end| Some(*end + LASTING))
+                .take_while(|end| *end <= connection.last_seen);
+            ends.any(|end| has_unrequested_messages(connection.transfers(during.start, end.min(during.end))))
         })
     }
 
-    /// A process that received data on a lasting connection with a `failing` endpoint in `before`, and none after
-    /// `since` from any of the `healthy`. The traffic of a helper in the service's start script must not stand in for it.
-    pub(in crate::drill) fn process_left_behind(
+    /// A process that received data on a lasting connection with a `failing` endpoint `before` the failure, and `during`
+    /// it from none but the `excluded`. The traffic of a helper in the service's start script must not stand in for it.
+    pub(super) fn process_left_behind(
         &self,
         failing: &BTreeSet<SocketAddr>,
         before: &Range<Duration>,
-        healthy: &BTreeSet<SocketAddr>,
-        since: Duration,
+        excluded: &BTreeSet<SocketAddr>,
+        during: &Range<Duration>,
     ) -> Option<String> {
         let mut served = BTreeSet::new();
         let mut affected = BTreeSet::new();
         for connection in &self.connections {
             let Some(process) = &connection.last.process else { continue };
             let remote = connection.last.tcp.remote;
-            if healthy.contains(&remote) && connection.receipts.last() > Some(&since) {
+            if !excluded.contains(&remote) && connection.receipts.iter().any(|at| during.contains(at)) {
                 served.insert(process);
             }
             let is_lasting = connection.first_seen + LASTING <= before.end && connection.last_seen >= before.end;
@@ -97,9 +110,10 @@ impl Activity {
         affected.difference(&served).next().map(|(pid, name)| format!("{name} (pid {pid})"))
     }
 
-    /// An endpoint on one of these ports that is not a peer, and has sent data after `since`.
-    pub(in crate::drill) fn unknown_server(&self, ports: &BTreeSet<u16>, since: Duration) -> Option<SocketAddr> {
-        let recent = self.exchanges(Flow::Received).filter(|timed| timed.after > since && !timed.exchange.is_peer);
+    /// An endpoint on one of these ports that is not a peer, and has sent data in this time.
+    pub(super) fn unknown_server(&self, ports: &BTreeSet<u16>, during: &Range<Duration>) -> Option<SocketAddr> {
+        let recent =
+            self.exchanges(Flow::Received).filter(|timed| during.contains(&timed.after) && !timed.exchange.is_peer);
         recent.map(|timed| timed.exchange.contact.endpoint).find(|endpoint| ports.contains(&endpoint.port()))
     }
 }

@@ -32,19 +32,12 @@ impl Evidence<'_> {
 
     /// drill starts no operation during a pause, so a pool can close its idle connections before any of them is used
     /// under the fault. A long-running client starts its own operations.
-    fn may_have_emptied_pool(&self) -> bool {
+    pub(super) fn may_have_emptied_pool(&self) -> bool {
         if self.trace.operations().is_empty() {
             return false;
         }
 
-        // The fault of `--etcd` begins at a member in use, so only a pause at that time can let its connections expire.
         let fault = self.fault;
-        let around = RELIABLY_INTERRUPTIBLE * 2;
-        let longest_pause = self.trace.pauses.longest(fault.requested.saturating_sub(around), fault.active + around);
-        if fault.etcd.is_some() && longest_pause < around {
-            return false;
-        }
-
         let mut has_expired = false;
         for connection in &self.sockets.connections {
             if connection.first_seen > fault.injected {

@@ -1,10 +1,12 @@
 //! Judges a round by what the client has reported (`trace`) and what its sockets have done (`activity`). This module
 //! has no clock and does no I/O. The entry point is `Evidence::judge` in `bounds`.
+//!
+//! `etcd` is the judge of `--etcd`. It uses the measurements of this one, but has its own rules.
 
 mod activity;
 mod bounds;
 mod doubt;
-mod etcd;
+pub(super) mod etcd;
 mod gaps;
 mod hint;
 mod measured;
@@ -24,10 +26,11 @@ mod verdict;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 pub(super) use self::activity::Activity;
 pub(super) use self::bounds::unobserved;
 use self::doubt::Doubt;
-pub(super) use self::etcd::{EtcdHistory, FailedCheck, WRITE_AND_WAIT, WatchState};
 use self::measured::Measured;
 pub(super) use self::missed::RELIABLY_INTERRUPTIBLE;
 pub(super) use self::pauses::Assume;
@@ -41,7 +44,7 @@ use crate::record::{RoundReport, RoundResult};
 const MARGIN: Duration = Duration::from_millis(250);
 
 /// How a working client behaves.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Pace {
     /// The longest gap between successes without a fault.
     pub(super) period: Duration,
@@ -76,7 +79,7 @@ impl Pace {
 }
 
 /// What has happened to the fault of a round so far.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct FaultHistory {
     pub(super) kind: DrillKind,
     /// The time of a sample. From here to the injection, the client's traffic is that of its normal work.
@@ -103,11 +106,30 @@ pub(super) struct FaultHistory {
     pub(super) missed_error: Option<String>,
     /// The ports on which another host counts as a server like the peer, and not as a proxy in front of it.
     pub(super) server_ports: BTreeSet<u16>,
-    /// Only in a round of `--etcd`.
-    pub(super) etcd: Option<EtcdHistory>,
 }
 
 impl FaultHistory {
+    /// A fault that has just been injected. The last argument has the times `requested`, `injected` and `active`.
+    pub(super) fn new(kind: DrillKind, working_since: Duration, down: Duration, times: [Duration; 3]) -> Self {
+        let [requested, injected, active] = times;
+        Self {
+            kind,
+            working_since,
+            mid_run: None,
+            requested,
+            injected,
+            active,
+            down,
+            planned_end: active + down,
+            healed: None,
+            heal_completed: None,
+            end: active,
+            evidence: FaultEvidence::default(),
+            missed_error: None,
+            server_ports: BTreeSet::new(),
+        }
+    }
+
     /// The heal, or the current time if there has been none.
     fn ended(&self) -> Duration {
         self.healed.unwrap_or(self.end)

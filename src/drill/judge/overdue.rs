@@ -58,9 +58,6 @@ impl StallLimits {
 
 impl<'a> Evidence<'a> {
     pub(super) fn limits_during_fault(&self) -> StallLimits {
-        if self.fault.kind.allows_waiting() {
-            return StallLimits { connections: None, others: None };
-        }
         StallLimits { connections: self.limits.stuck.or(self.limits.notice), others: self.limits.notice }
     }
 

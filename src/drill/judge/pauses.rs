@@ -9,6 +9,8 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::MARGIN;
 use super::activity::Span;
 
@@ -36,7 +38,7 @@ impl Assume {
     }
 }
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::drill) struct Pauses {
     /// In order, and without overlaps.
     pub(super) spans: Vec<Span>,
@@ -70,7 +72,7 @@ impl Pauses {
     }
 
     /// The paused time of the whole round.
-    pub(super) fn total(&self) -> Duration {
+    pub(in crate::drill) fn total(&self) -> Duration {
         self.paused(Duration::ZERO, Duration::MAX)
     }
 

@@ -153,9 +153,8 @@ impl<'a> Evidence<'a> {
         span_of: impl Fn(&'a Connection, &Wait) -> Option<Span> + Copy,
     ) -> impl Iterator<Item = Stall<'a>> {
         let last_sample = self.sockets.last_sample();
-        let mut old: Vec<_> = self.sockets.connections.iter().filter(|one| one.first_seen <= opened_by).collect();
-        old.retain(|connection| !self.may_be_abandoned(connection));
-        old.into_iter().flat_map(move |connection| {
+        let old = self.sockets.connections.iter().filter(move |one| one.first_seen <= opened_by);
+        old.flat_map(move |connection| {
             let spans = connection.waits.iter().filter_map(move |wait| span_of(connection, wait));
             spans.chain(self.stream_silence(connection)).map(move |Span { from, until }| Stall {
                 subject: Stalled::Connection(connection),

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::pauses::{Assume, Pauses};
 
 /// Events of one type within this time share a sample, which bounds the memory for a client that floods.
 const RESOLUTION: Duration = Duration::from_millis(10);
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::drill) enum Observed {
     Success,
     Error(String),
@@ -15,7 +17,7 @@ pub(in crate::drill) enum Observed {
     Exit(String),
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(in crate::drill) struct TraceEvent {
     pub(in crate::drill) at: Duration,
     pub(in crate::drill) observed: Observed,
@@ -29,7 +31,7 @@ pub(in crate::drill) struct Streak {
     pub(in crate::drill) last: Duration,
 }
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::drill) struct Trace {
     samples: Vec<TraceEvent>,
     operations: Vec<Operation>,
@@ -37,7 +39,7 @@ pub(in crate::drill) struct Trace {
 }
 
 /// A request, or a run of a command. The operations of a long-running client are unknown.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Operation {
     pub(super) start: Duration,
     pub(super) end: Option<Duration>,

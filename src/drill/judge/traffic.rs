@@ -153,11 +153,6 @@ impl Evidence<'_> {
 
     /// Other servers than the peer count only if they keep serving the client.
     fn first_progress(&self, start: Duration) -> Option<Duration> {
-        if self.fault.etcd.is_some() {
-            // Only members are observed, and each is as good as another.
-            let first = self.sockets.exchanges(Flow::Received).find(|timed| timed.before > start)?;
-            return Some(if self.assume == Assume::Best { first.after.max(start) } else { first.before });
-        }
         let since = self.fault.end.saturating_sub(self.pace.settle + self.pace.stall() * 2).max(start);
         let mut recent = self.relevant_progress().map(|timed| timed.before).filter(|at| *at > since);
         let is_lasting = recent.next().zip(recent.next_back()).is_some_and(|(a, b)| b >= a + self.pace.settle / 2);

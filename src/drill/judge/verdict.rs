@@ -9,20 +9,21 @@ use crate::drill::spec::DrillKind;
 use crate::record::{EvidenceKind, RoundReport, RoundResult};
 
 /// Maximum number of stuck connections in a report.
-const MAX_STUCK: usize = 20;
+pub(super) const MAX_STUCK: usize = 20;
 
 /// The stalls that the report mentions.
+#[derive(Default)]
 pub(super) struct Findings<'a> {
     /// Those that exceeded their limit under the fault.
-    pub(super) during: Vec<Stall<'a>>,
+    during: Vec<Stall<'a>>,
     /// Those that exceeded their limit after it.
-    pub(super) after: Vec<Stall<'a>>,
+    after: Vec<Stall<'a>>,
     /// Those that had no limit, and that only the heal has ended.
     until_heal: Vec<Stall<'a>>,
 }
 
 impl<'a> Findings<'a> {
-    pub(super) fn of(evidence: &Evidence<'a>) -> Self {
+    fn of(evidence: &Evidence<'a>) -> Self {
         let during = evidence.stalls_during_fault();
         let limits_after = evidence.limits_after_fault().reduced_by(evidence.hidden_recovery_time());
         Self {
@@ -43,9 +44,6 @@ impl<'a> Findings<'a> {
 
 impl<'a> Evidence<'a> {
     pub(super) fn judge_case(&self) -> RoundReport {
-        if let Some(etcd) = &self.fault.etcd {
-            return self.judge_service(etcd);
-        }
         let measured = Measured::new(self);
         let findings = Findings::of(self);
         let failures = self.failures(&measured, &findings);

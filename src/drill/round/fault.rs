@@ -141,23 +141,9 @@ impl Execution<'_> {
         if let Some((_, error)) = self.client.log().trace.first_error(working_since).filter(|(at, _)| *at < requested) {
             bail!("the client reported an error just before {}: {error}", kind.name());
         }
-        let mut fault = FaultHistory {
-            kind,
-            working_since,
-            mid_run,
-            requested,
-            injected,
-            active,
-            down: self.drill.down,
-            planned_end: active + self.drill.down,
-            healed: None,
-            heal_completed: None,
-            end: active,
-            evidence: FaultEvidence::default(),
-            missed_error: None,
-            server_ports: self.server_ports.clone(),
-            etcd: None,
-        };
+        let mut fault = FaultHistory::new(kind, working_since, self.drill.down, [requested, injected, active]);
+        fault.mid_run = mid_run;
+        fault.server_ports.clone_from(&self.server_ports);
         if prelude.is_some() {
             self.hang_then_lose_power(&mut fault, &main, pace)?;
         }

@@ -36,6 +36,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const ETCD_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Limits the polls without a decision after a pause, because on an overloaded machine each poll may be late.
 const MAX_CATCH_UP_POLLS: usize = 10;
+/// Less paused time in a round does not show an overloaded machine.
+const NOTABLE_PAUSE: Duration = Duration::from_secs(2);
 /// The timeline joins events that are closer than this.
 const TIMELINE_GAP: Duration = Duration::from_millis(150);
 
@@ -50,6 +52,7 @@ pub(super) struct Shared {
     /// Set once a program that outlives the rounds has counted as part of the client.
     has_followed: AtomicBool,
     has_failed_round: AtomicBool,
+    has_warned_of_overload: AtomicBool,
 }
 
 struct Execution<'a> {
@@ -190,6 +193,9 @@ impl Execution<'_> {
             self.client.poll()?;
             let now = self.client.last_poll;
             let log = self.client.log();
+            if self.drill.etcd.is_some() {
+                self.warn_of_overload(log.trace.pauses.total(), now);
+            }
             if log.trace.pauses.is_catching_up(now) && catch_up_polls < MAX_CATCH_UP_POLLS {
                 catch_up_polls += 1;
             } else if is_over(&log, now) {
@@ -199,6 +205,17 @@ impl Execution<'_> {
             }
             drop(log);
             self.sleep_until_next_poll()?;
+        }
+    }
+
+    fn warn_of_overload(&self, paused: Duration, elapsed: Duration) {
+        let is_overloaded = paused > NOTABLE_PAUSE.max(elapsed / 4);
+        if is_overloaded && !self.shared.has_warned_of_overload.swap(true, Ordering::Relaxed) {
+            self.context.record.note(format!(
+                "this machine is overloaded: drill could not run for {} of {}, so rounds may be slow and UNTESTED",
+                text(paused),
+                text(elapsed)
+            ));
         }
     }
 
@@ -246,14 +263,16 @@ impl Execution<'_> {
         self.context.record.add(Event::Phase { text: text.to_owned() });
     }
 
-    fn record(&self, trace: &Trace) {
+    /// Returns the name of the file with the client's output.
+    fn record(&self, trace: &Trace) -> String {
         let RoundContext { record, step, .. } = self.context;
         let log = self.client.log();
         let ms = |at| record.ms(log.start + at);
         let spans = |of_errors| trace.spans(of_errors, TIMELINE_GAP).into_iter().map(|span| span.map(ms)).collect();
         let marks = self.marks.iter().map(|&(at, text)| Mark { ms: ms(at), text }).collect();
         let output = record.output(step, &log.transcript);
-        record.add(Event::Client { successes: spans(false), errors: spans(true), marks, output });
+        record.add(Event::Client { successes: spans(false), errors: spans(true), marks, output: output.clone() });
+        output
     }
 }
 

@@ -2,21 +2,27 @@
 
 mod kind;
 mod patterns;
+mod plan;
 mod request;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 pub(crate) use self::kind::DrillKind;
-pub(super) use self::kind::{Action, Demand, EtcdPlan, Victims};
 pub(super) use self::patterns::{Class, Stream};
 pub(crate) use self::patterns::{Pattern, Patterns};
+pub(super) use self::plan::{Demand, Effect, Need, Step};
+pub(crate) use self::plan::{Plan, Victims};
 pub(crate) use self::request::Request;
 use crate::cluster::Cluster;
 use crate::fault::time::seconds;
 use crate::fault::{Connections, FaultRequest, Kind, Lifetime, OpenConnections, ProgramScope, Shape, joined};
 use crate::ops::{Inside, TargetSelector};
+
+const NO_FAULT: &str = "no fault";
 
 /// What counts as one operation of the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +37,7 @@ pub(crate) enum Judge {
     Requests,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Limits {
     pub(crate) notice: Option<Duration>,
     pub(crate) recover: Option<Duration>,
@@ -50,6 +56,11 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
+    /// Every drill with `--etcd` has this limit.
+    pub(crate) fn for_gaps(self) -> Duration {
+        self.gap.unwrap_or(self.timeout)
+    }
+
     pub(super) fn for_recovery(self) -> Duration {
         self.recover.unwrap_or(self.timeout)
     }
@@ -65,9 +76,10 @@ pub(crate) struct Service {
     pub(crate) is_paced: bool,
 }
 
-/// The shell commands that `--etcd` runs beside the requests.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct EtcdChecks {
+/// The rounds of `--etcd`, and the shell commands that run beside the requests.
+#[derive(Debug, Clone)]
+pub(crate) struct EtcdOptions {
+    pub(crate) plans: Vec<&'static Plan>,
     pub(crate) always: Option<String>,
     pub(crate) when_alone: Option<String>,
 }
@@ -75,7 +87,7 @@ pub(crate) struct EtcdChecks {
 #[derive(Debug, Clone)]
 pub(crate) struct Drill {
     /// Set with `--etcd`. The peers are then the members, and each round chooses among them.
-    pub(crate) etcd: Option<EtcdChecks>,
+    pub(crate) etcd: Option<EtcdOptions>,
     /// The client, quoted for the shell. `None` for a service that is already running.
     pub(crate) command: Option<String>,
     pub(crate) service: Option<Service>,
@@ -89,7 +101,7 @@ pub(crate) struct Drill {
     /// The name, peers and filters of every fault. Each round sets the kind.
     pub(crate) request: FaultRequest,
     pub(crate) selectors: Vec<TargetSelector>,
-    /// Empty means the default kinds.
+    /// Empty means the default kinds. With `--etcd`, the faults that its rounds are made of.
     pub(crate) kinds: Vec<DrillKind>,
     pub(crate) down: Duration,
     /// The delay of `slow` in each direction.
@@ -123,9 +135,9 @@ impl Drill {
             notes
                 .push("drill does not restart the service, so damage from one round can carry over to the next".into());
         }
-        let has_when_alone = self.etcd.as_ref().is_some_and(|checks| checks.when_alone.is_some());
-        let mut plans = self.kinds().iter().filter_map(|kind| kind.etcd_plan());
-        if has_when_alone && !plans.any(EtcdPlan::leaves_service_alone) {
+        if let Some(EtcdOptions { plans, when_alone: Some(_), .. }) = &self.etcd
+            && !plans.iter().any(|plan| plan.leaves_service_alone())
+        {
             notes.push("--when-alone does not run; add all-refused or all-silent to --kinds".into());
         }
         notes
@@ -136,11 +148,7 @@ impl Drill {
     }
 
     fn kinds(&self) -> &[DrillKind] {
-        match (&self.kinds[..], &self.etcd) {
-            ([], None) => &DrillKind::DEFAULT,
-            ([], Some(_)) => &DrillKind::ETCD,
-            (kinds, _) => kinds,
-        }
+        if self.kinds.is_empty() { &DrillKind::DEFAULT } else { &self.kinds }
     }
 
     /// Validates the options without resolving any names.
@@ -171,19 +179,21 @@ impl Drill {
             return Err("--every must be shorter than --down, or the fault could fall between two requests".into());
         }
         if self.etcd.is_some() {
-            return self.check_etcd_kinds();
-        }
-        if let Some(kind) = self.kinds.iter().find(|kind| kind.needs_etcd()) {
-            return Err(format!("--kinds {} needs --etcd", kind.name()));
+            // The members are not known yet.
+            return Ok(());
         }
         let mut requests = self.kinds().iter().flat_map(|kind| self.fault_requests(*kind));
         requests.try_for_each(|request| cluster.check_request(&request))
     }
 
-    fn check_etcd_kinds(&self) -> Result<(), String> {
-        let Some(kind) = self.kinds().iter().find(|kind| kind.etcd_plan().is_none()) else { return Ok(()) };
-        let known = DrillKind::ETCD.map(DrillKind::name).join(", ");
-        Err(format!("{} is not a round of --etcd; rounds: {known}", kind.name()))
+    /// Describes each round in one line.
+    pub(super) fn titles(&self) -> Vec<String> {
+        match &self.etcd {
+            Some(etcd) => {
+                [NO_FAULT].into_iter().chain(etcd.plans.iter().map(|plan| plan.name)).map(Into::into).collect()
+            }
+            None => self.rounds().iter().map(Round::describe).collect(),
+        }
     }
 
     /// The round without a fault, and then one for each kind.
@@ -204,12 +214,11 @@ impl Drill {
             FaultRequest { kind, connects_to, lifetime: Lifetime::Held, ..self.request.clone() }.with_default_ports()
         };
         match kind {
-            DrillKind::DeadProcess | DrillKind::FlapProcess | DrillKind::AllRefused => {
+            DrillKind::DeadProcess => {
                 vec![request(Kind::DeadProcess(OpenConnections::Fin))]
             }
             DrillKind::HungProcess => vec![request(Kind::HungProcess(None))],
-            DrillKind::DeadHost | DrillKind::FlapHost | DrillKind::AllSilent => vec![request(Kind::DeadHost)],
-            DrillKind::NoQuorum | DrillKind::Election | DrillKind::AllRestart => Vec::new(),
+            DrillKind::DeadHost => vec![request(Kind::DeadHost)],
             DrillKind::Forgotten => vec![FaultRequest { connections: Connections::Open, ..request(Kind::DeadHost) }],
             DrillKind::Slow => vec![request(Kind::Slow(Shape::with_delay(self.delay)))],
             DrillKind::PowerCycle => [Kind::DeadHost, Kind::Rebooted]
@@ -222,10 +231,7 @@ impl Drill {
 impl Round<'_> {
     /// Describes the round in one line.
     pub(super) fn describe(&self) -> String {
-        let Some(kind) = self.kind else { return "no fault".into() };
-        if self.drill.etcd.is_some() {
-            return kind.name().into();
-        }
+        let Some(kind) = self.kind else { return NO_FAULT.into() };
         let lasts = if kind.is_healed() { format!(" for {}", seconds(self.drill.down)) } else { String::new() };
         format!("{} {}{lasts}", kind.name(), self.drill.peers())
     }
@@ -242,8 +248,7 @@ impl Round<'_> {
 
     /// A fault with the peers of the drill, also in the round without one.
     pub(super) fn example_fault(&self) -> FaultRequest {
-        let kind = if self.drill.etcd.is_some() { DrillKind::DeadHost } else { self.drill.kinds()[0] };
-        self.for_this_round(self.drill.fault_requests(self.kind.unwrap_or(kind)).swap_remove(0))
+        self.for_this_round(self.drill.fault_requests(self.kind.unwrap_or(self.drill.kinds()[0])).swap_remove(0))
     }
 
     /// The hung process with which a power cycle begins. It acknowledges a request or a handshake, so that the client

@@ -6,7 +6,7 @@ const COLUMNS: usize = 100;
 const INDENT: &str = "  ";
 
 /// One section for each round with details. Rounds with the same details share it.
-pub(super) fn sections(rounds: &[&RoundReport], details: fn(&RoundReport) -> String) -> Vec<String> {
+pub(super) fn sections(rounds: &[&RoundReport], details: impl Fn(&RoundReport) -> String) -> Vec<String> {
     let mut sections: Vec<(Vec<&str>, String)> = Vec::new();
     for (kind, text) in rounds.iter().map(|round| (round.kind, details(round))).filter(|(_, text)| !text.is_empty()) {
         match sections.iter_mut().find(|(_, other)| *other == text) {

@@ -10,16 +10,18 @@ use anyhow::{Result, bail};
 
 use super::etcd_report::EtcdSummary;
 use super::run_and_report;
+use crate::cleanup::work::WorkDirectory;
 use crate::cli::args::DrillArgs;
 use crate::cli::commands::run::cancel_on_signals;
 use crate::cli::commands::run::dry_run::{self, Heading};
 use crate::cli::selection::Selection;
-use crate::cli::{child, privileges};
-use crate::drill::{self, DRILL_NAME, Drill, Etcd, Setup};
+use crate::cli::{child, out, privileges};
+use crate::drill::{self, DRILL_NAME, Drill, DrillKind, Etcd, EtcdOptions, Setup};
 use crate::error::{Missing, Usage};
 use crate::fault::ProgramScope;
 use crate::id::ProcessId;
 use crate::inject::NetnsSelector;
+use crate::lab;
 use crate::linux::process::rights::{Capability, Rights};
 use crate::ops::{Credentials, Executor, TargetSelector, Targets};
 
@@ -34,6 +36,11 @@ enum Source<'a> {
 pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, json: bool) -> Result<ExitCode> {
     let source = choose_source(selection, args, &drill)?;
     place_service(&mut drill, source)?;
+    let plans = args.plans(source == Source::PrivateLab)?;
+    // The first kind defines which traffic drill observes.
+    drill.kinds = [DrillKind::DeadHost].into_iter().chain(plans.iter().filter_map(|plan| plan.fault_kind())).collect();
+    let options = EtcdOptions { plans, always: args.always.clone(), when_alone: args.when_alone.clone() };
+    drill.etcd = Some(options.clone());
     drill.check(&selection.cluster).map_err(Usage)?;
     let privilege = child::privilege(args.user.as_deref(), args.privileged)?;
     if args.dry_run {
@@ -58,11 +65,10 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
         drill.selectors.push(TargetSelector::Namespace(NetnsSelector::Here));
     }
 
-    let summary = EtcdSummary { version: etcd.version().map(str::to_owned), members: etcd.names() };
-    let limits = drill.limits;
+    let summary = EtcdSummary { version: etcd.version().map(str::to_owned), members: etcd.names(), options };
     let setup = Setup::new(drill, executor, Some(etcd), privilege)?;
     drill::check(&setup, false)?;
-    run_and_report(&setup, args, limits, Some(summary), &cancel, json)
+    run_and_report(&setup, args, Some(summary), &cancel, json)
 }
 
 fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, drill: &Drill) -> Result<Source<'a>, Usage> {
@@ -122,7 +128,10 @@ fn connect(selection: &Selection, args: &DrillArgs, drill: &Drill, source: Sourc
         if drill.is_inside { Ok(target) } else { NetnsSelector::Here.open() }
     };
     let (etcd, cluster) = match source {
-        Source::PrivateLab => Etcd::in_private_lab(args.etcd_binary.as_deref())?,
+        Source::PrivateLab => {
+            out::notes(&lab::remove_abandoned(WorkDirectory::of_command));
+            Etcd::in_private_lab(args.etcd_binary.as_deref())?
+        }
         Source::Url(contact) => (Etcd::at_url(contact, checks_target()?)?, Arc::clone(cluster)),
         Source::Nodes => (Etcd::of_nodes(cluster, checks_target()?)?, Arc::clone(cluster)),
     };

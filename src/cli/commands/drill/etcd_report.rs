@@ -1,36 +1,73 @@
 //! Renders the result of `drill --etcd`. It is plain ASCII in fixed columns, so that it also reads well in a CI log.
 
 use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
 
 use serde::Serialize;
 
 use super::details::{indented, sections};
-use crate::drill::Limits;
+use crate::drill::{EtcdOptions, Plan};
 use crate::fault::joined;
-use crate::record::{EtcdRound, RoundReport, RoundResult, line};
+use crate::record::outcome::{CheckKind, Outcome};
+use crate::record::{EtcdRound, MemberRoles, RoundReport, RoundResult, RunResult, line};
 use crate::render::table;
+
+/// A longer part of a strip is folded to its first and last seconds.
+const MAX_SECONDS: usize = 40;
+const FOLDED_START: usize = 22;
+const FOLDED_END: usize = 10;
 
 #[derive(Serialize)]
 pub(super) struct EtcdSummary {
     /// Known only for the private lab.
     pub(super) version: Option<String>,
     pub(super) members: Vec<String>,
+    #[serde(skip)]
+    pub(super) options: EtcdOptions,
 }
 
 impl EtcdSummary {
     /// The heading, the table and the details. `rounds` begins with the one without a fault.
-    pub(super) fn sections(&self, rounds: &[&RoundReport], limits: Limits) -> Vec<String> {
+    pub(super) fn sections(&self, rounds: &[&RoundReport], limit: Duration, out: Option<&Path>) -> Vec<String> {
         let Some((baseline, rounds)) = rounds.split_first() else { return Vec::new() };
+        let shown: Vec<_> = rounds.iter().copied().filter(|round| !is_after_stop(round)).collect();
         let mut table = table::new(["FAILURE", "MEMBER", "EACH SECOND", "RESULT"]);
-        table.add_rows(rounds.iter().map(|round| row(round)));
+        table.add_rows(shown.iter().map(|round| row(round)));
 
-        let limit = limits.gap.unwrap_or_default();
         let legend = format!("\n. works   x fails or waits   | the failure begins or ends   (limit: {limit:?})\n");
         let mut parts = vec![self.heading(baseline) + &table::text(&table) + &legend];
-        parts.extend(sections(rounds, details));
+        parts.extend(sections(&shown, |round| details(round, out)));
+        if out.is_none() && rounds.iter().any(|round| round.result == RoundResult::Failed) {
+            parts.push("to save the service's whole log, add --out DIR\n".into());
+        }
         parts.extend(idle_advice(rounds));
         parts.extend(omission_advice(rounds));
         parts
+    }
+
+    /// Counts the rounds, each of which can have several `rows`, and names what has not run.
+    pub(super) fn verdict(&self, rows: &[&RoundReport], result: RunResult) -> String {
+        let mut verdict = result.text().to_owned();
+        if result == RunResult::Unmet {
+            let unmet = rows.iter().filter(|row| matches!(row.result, RoundResult::Failed | RoundResult::Untested));
+            let rounds: BTreeSet<_> = unmet.map(|row| row.kind).collect();
+            verdict = format!("{} of {} rounds did not pass", rounds.len(), self.options.plans.len());
+        }
+
+        let has_run = |plan: &&Plan| rows.iter().any(|row| row.kind == plan.name && row.packets.is_some());
+        let (run, omitted): (Vec<_>, Vec<_>) = Plan::all(true).into_iter().partition(has_run);
+        if run.is_empty() {
+            return format!("{verdict}; no round was run");
+        }
+        let mut names: Vec<_> = omitted.iter().map(|plan| plan.name).collect();
+        if self.options.always.is_none() {
+            names.push(CheckKind::Always.option());
+        }
+        if self.options.when_alone.is_none() || !run.iter().any(|plan| plan.leaves_service_alone()) {
+            names.push(CheckKind::WhenAlone.option());
+        }
+        if names.is_empty() { verdict } else { format!("{verdict}; not run: {}", names.join(", ")) }
     }
 
     fn heading(&self, baseline: &RoundReport) -> String {
@@ -38,7 +75,7 @@ impl EtcdSummary {
             Some(version) => format!("etcd {version}"),
             None => format!("etcd at {}", self.members.join(", ")),
         };
-        let EtcdRound { members_in_use, watched_members, .. } = baseline.etcd.clone().unwrap_or_default();
+        let MemberRoles { members_in_use, watched_members, .. } = baseline.etcd.clone().unwrap_or_default().roles;
         let mut others = members_in_use;
         others.retain(|member| !watched_members.contains(member));
         others.sort();
@@ -56,14 +93,31 @@ impl EtcdSummary {
 
 fn row(round: &RoundReport) -> [String; 4] {
     let etcd = round.etcd.clone().unwrap_or_default();
-    let member = match &etcd.members[..] {
+    let member = match &etcd.roles.members[..] {
         [] => "-".into(),
         [member] => member.clone(),
         _ => "all".into(),
     };
     let result = describe_result(round.result, &etcd);
-    let strip = if etcd.each_second.is_empty() { "-".into() } else { etcd.each_second };
+    let strip = if etcd.each_second.is_empty() {
+        "-".into()
+    } else {
+        etcd.each_second.split('|').map(fold).collect::<Vec<_>>().join("|")
+    };
     [round.kind.into(), line(&member), strip, line(&result)]
+}
+
+fn fold(seconds: &str) -> String {
+    if seconds.len() <= MAX_SECONDS {
+        return seconds.to_owned();
+    }
+    let end = seconds.len() - FOLDED_END;
+    format!("{}[{} s]{}", &seconds[..FOLDED_START], end - FOLDED_START, &seconds[end..])
+}
+
+/// Whether drill had already given up the service. Only the last line names such a round.
+pub(super) fn is_after_stop(round: &RoundReport) -> bool {
+    round.etcd.as_ref().is_some_and(|etcd| etcd.outcome == Outcome::NotRun)
 }
 
 /// The result with its summary.
@@ -77,13 +131,17 @@ pub(super) fn describe_result(result: RoundResult, etcd: &EtcdRound) -> String {
     if etcd.summary.is_empty() { word.into() } else { format!("{word}{separator}{}", etcd.summary) }
 }
 
-fn details(round: &RoundReport) -> String {
+fn details(round: &RoundReport, out: Option<&Path>) -> String {
     if matches!(round.result, RoundResult::Passed | RoundResult::Skipped) {
         return String::new();
     }
     let mut lines = round.reasons.clone();
     if let Some(error) = round.first_error.as_ref().filter(|error| !lines.iter().any(|line| line.contains(*error))) {
         lines.push(format!("first error: {error}"));
+    }
+    if let Some(etcd) = &round.etcd {
+        lines.extend(etcd.last_messages.iter().map(|message| format!("service: {message}")));
+        lines.extend(out.zip(etcd.log.as_ref()).map(|(out, log)| format!("log: {}", out.join(log).display())));
     }
     lines.extend(round.hint.as_ref().map(|hint| format!("hint: {hint}")));
     indented(lines)
@@ -93,7 +151,7 @@ fn details(round: &RoundReport) -> String {
 fn idle_advice(rounds: &[&RoundReport]) -> Option<String> {
     let passed = rounds.iter().filter(|round| round.result == RoundResult::Passed);
     let members: BTreeSet<_> =
-        passed.filter_map(|round| round.etcd.as_ref()).flat_map(|etcd| &etcd.idle_members).collect();
+        passed.filter_map(|round| round.etcd.as_ref()).flat_map(|etcd| &etcd.roles.idle_members).collect();
     if members.is_empty() {
         return None;
     }

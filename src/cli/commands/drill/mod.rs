@@ -2,8 +2,11 @@
 
 mod details;
 mod etcd;
+mod etcd_progress;
 mod etcd_report;
 mod options;
+#[cfg(test)]
+mod replay_tests;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +16,7 @@ use std::time::Duration;
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use self::etcd_progress::EtcdProgress;
 use self::etcd_report::EtcdSummary;
 use super::run::cancel_on_signals;
 use super::run::dry_run::{self, Heading};
@@ -20,7 +24,7 @@ use crate::cleanup::cancel::CancelToken;
 use crate::cli::args::DrillArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{child, logging, out, privileges};
-use crate::drill::{self, DRILL_NAME, Limits, Setup};
+use crate::drill::{self, DRILL_NAME, Setup};
 use crate::error::Usage;
 use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::sudo_user;
@@ -59,28 +63,27 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
     }
 
     let nodes = executor.cluster.names();
-    let limits = drill.limits;
     let setup = Setup::new(drill, executor, None, privilege)?;
     let listing = drill::check(&setup, args.dry_run)?;
     if args.dry_run {
         let heading = Heading { title: DRILL_NAME, name: DRILL_NAME, seed: 0, nodes: &nodes };
         return dry_run::print(&heading, &listing, json);
     }
-    run_and_report(&setup, args, limits, None, &cancel_on_signals()?, json)
+    run_and_report(&setup, args, None, &cancel_on_signals()?, json)
 }
 
 fn run_and_report(
     setup: &Setup,
     args: &DrillArgs,
-    limits: Limits,
     etcd: Option<EtcdSummary>,
     cancel: &CancelToken,
     json: bool,
 ) -> Result<ExitCode> {
-    let record = Record::open(args.out.as_deref(), sudo_user()?, progress())?;
+    let record = Record::open(args.out.as_deref(), sudo_user()?, progress(EtcdProgress::new(&setup.drill)))?;
     let ended = drill::run(setup, &record, cancel)?;
     let written = record.finish();
 
+    let limits = setup.drill.limits;
     let report = report::Report { ended: &ended, events: &record.events(), out: args.out.as_deref(), limits, etcd };
     if json {
         out::print_json(&report.document())?;
@@ -93,7 +96,7 @@ fn run_and_report(
 
 /// Returns an event handler that reports on stderr. A terminal shows the phase of a round beside a spinner; other
 /// streams get a line for each phase.
-fn progress() -> impl FnMut(&Stamped) + Send {
+fn progress(mut etcd: Option<EtcdProgress>) -> impl FnMut(&Stamped) + Send {
     let style = ProgressStyle::with_template("{spinner} {wide_msg} {elapsed}");
     // Log lines would land behind the spinner's text.
     let bar = if logging::is_verbose() { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
@@ -106,13 +109,25 @@ fn progress() -> impl FnMut(&Stamped) + Send {
         let round = titles.entry(step.clone()).or_default();
         match event {
             Event::Start { plan, .. } => count = plan.len(),
-            Event::Begin { text, .. } => *round = format!("[{}/{count}] {text}", step.as_deref().unwrap_or_default()),
+            Event::Begin { text, .. } => {
+                let step = step.as_deref().unwrap_or_default();
+                *round = match &etcd {
+                    Some(etcd) => etcd.title(step, text),
+                    None => format!("[{step}/{count}] {text}"),
+                };
+            }
             Event::Phase { text } if bar.is_hidden() => out::error(&format!("{round}: {text}")),
             Event::Phase { text } => {
                 bar.reset_elapsed();
                 bar.set_message(record::line(&format!("{round}: {text}")));
             }
-            Event::Round(report) => bar.suspend(|| out::error(&format!("{round}: {}", report::result(report)))),
+            Event::Round(report) if etcd_report::is_after_stop(report) => {}
+            Event::Round(report) => {
+                if let Some(etcd) = &mut etcd {
+                    etcd.add(report);
+                }
+                bar.suspend(|| out::error(&format!("{round}: {}", report::result(report))));
+            }
             Event::Note { text } if notes.insert(text.clone()) => bar.suspend(|| out::note(text)),
             Event::Finish { .. } => bar.finish_and_clear(),
             _ => {}

@@ -9,7 +9,7 @@ use crate::cli::args::DrillArgs;
 use crate::cli::child;
 use crate::cli::commands::run::shell_command;
 use crate::cli::selection::Selection;
-use crate::drill::{Drill, DrillKind, EtcdChecks, Judge, Limits, Patterns, Request, Service};
+use crate::drill::{Drill, DrillKind, Judge, Limits, Patterns, Request, Service};
 use crate::error::Usage;
 
 pub(super) const DEFAULT_LIMIT: Duration = Duration::from_secs(15);
@@ -22,18 +22,20 @@ const DEFAULT_SETTLE: Duration = Duration::from_secs(1);
 const ETCD_SETTLE: Duration = Duration::from_secs(2);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The rounds of `--etcd` depend on its cluster, so they are added later.
 pub(super) fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
     child::check_program(&args.command)?;
-    if args.delay.is_some() && !args.kinds.contains(&DrillKind::Slow) {
+    let has_etcd = args.etcd.is_some();
+    let kinds = if has_etcd { Vec::new() } else { args.peer_kinds()? };
+    if args.delay.is_some() && !kinds.contains(&DrillKind::Slow) {
         bail!(Usage("--delay applies only to slow; add slow to --kinds".into()));
     }
 
     let request = args.fault_request();
-    let has_etcd = args.etcd.is_some();
     let selectors = if has_etcd { selection.selectors.clone() } else { selection.fault_selectors(&request.peers)? };
     let (limits, down) = limits_and_down(args);
     Ok(Drill {
-        etcd: has_etcd.then(|| EtcdChecks { always: args.always.clone(), when_alone: args.when_alone.clone() }),
+        etcd: None,
         command: (!args.command.is_empty()).then(|| shell_command(&args.command)).transpose()?,
         service: service(args),
         jobs: args.jobs(),
@@ -42,7 +44,7 @@ pub(super) fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
         patterns: Patterns { ok: args.ok.clone(), error: args.error.clone() },
         selectors,
         request,
-        kinds: args.kinds.clone(),
+        kinds,
         down,
         delay: args.delay.unwrap_or(DEFAULT_DELAY),
         settle: args.settle.unwrap_or(if has_etcd { ETCD_SETTLE } else { DEFAULT_SETTLE }),

@@ -65,7 +65,7 @@ impl Report<'_> {
     pub(super) fn text(&self) -> String {
         let rounds = self.rounds();
         if let Some(etcd) = &self.etcd {
-            let mut sections = etcd.sections(&rounds, self.limits);
+            let mut sections = etcd.sections(&rounds, self.limits.for_gaps(), self.out);
             sections.push(self.verdict(&rounds));
             return sections.join("\n");
         }
@@ -88,10 +88,11 @@ impl Report<'_> {
     fn verdict(&self, rounds: &[&RoundReport]) -> String {
         let faults = rounds.iter().skip(1).filter(|round| round.result != RoundResult::Skipped).count();
         let failed = self.ended.failed.len();
-        let verdict = match self.ended.outcome {
-            RunResult::Unmet => format!("{failed} of {faults} rounds with a fault did not pass"),
-            RunResult::Passed if self.etcd.is_none() => self.describe_pass(rounds, faults),
-            outcome => outcome.text().into(),
+        let verdict = match (&self.etcd, self.ended.outcome) {
+            (Some(etcd), outcome) => etcd.verdict(rounds.get(1..).unwrap_or_default(), outcome),
+            (None, RunResult::Unmet) => format!("{failed} of {faults} rounds with a fault did not pass"),
+            (None, RunResult::Passed) => self.describe_pass(rounds, faults),
+            (None, outcome) => outcome.text().into(),
         };
         let record = self.out.map(|directory| format!("; record saved in {}", directory.display()));
         format!("drill: {verdict} [{:.1} s]{}\n", self.took_ms() / 1e3, record.unwrap_or_default())

@@ -3,138 +3,145 @@
 //! Many requests never need etcd, such as a health check or a read from a cache. A round with such requests passes only
 //! if the service's own traffic has moved to another member.
 
-use super::{EtcdHistory, Problem, WatchState};
-use crate::drill::judge::measured::Measured;
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use super::{Case, Recording, counts, rules};
 use crate::drill::judge::{Evidence, MARGIN};
-use crate::drill::spec::{Demand, Victims};
-use crate::fault::time::text;
+use crate::drill::spec::{Demand, Effect};
 use crate::inject::{Flow, Verdict};
+use crate::record::outcome::{CacheSign, Outcome};
 
-pub(in crate::drill) const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits until the service shows it";
-
-impl Evidence<'_> {
-    /// Why the failure may not have reached the service.
-    pub(super) fn doubt_about_failure(&self, etcd: &EtcdHistory, measured: &Measured) -> Option<Problem> {
-        let reasons = self.untested(None, self.fault.missed_error.as_ref());
-        if !reasons.is_empty() {
-            let hint = self.fault.missed_error.as_ref().and(self.untested_hint(None));
-            return Some(Problem { reasons, hint, ..Problem::untested("inconclusive", String::new(), None) });
-        }
-        if let Err(health) = &etcd.confirmed {
-            let reason = format!("the health checks did not confirm the failure: {health}");
-            return Some(Problem::untested("the failure was not confirmed", reason, None));
-        }
-        if let Some(server) = etcd.bypass {
-            let reason = format!("the service received data from {server}, which is not a known address of a member");
-            return Some(Problem::untested(
-                "reached an unknown address",
-                reason,
-                Some("add that address to its member in a nodes file"),
-            ));
-        }
-        if self.is_missed(etcd, measured) {
-            let reason = format!("the service did not use {} during the failure", etcd.victims());
-            let problem = Problem::untested("the failure did not affect the service", reason, Some(WRITE_AND_WAIT));
-            let has_worked = self.failure_under_fault(etcd).is_none() && measured.reported_recovery.is_some();
-            if has_worked && let Some(missing_watch) = self.doubt_about_watch(etcd) {
-                return Some(missing_watch);
-            }
-            return Some(Problem { is_harmless_miss: has_worked, ..problem });
-        }
-        None
+/// Why the failure may not have reached the service.
+pub(super) fn about_failure(case @ Case { round, evidence }: Case) -> Option<Outcome> {
+    let fault = &round.fault;
+    let reasons = evidence.untested(None, fault.missed_error.as_ref());
+    if !reasons.is_empty() {
+        return Some(Outcome::Inconclusive {
+            reasons,
+            hint: fault.missed_error.as_ref().and(evidence.untested_hint(None)),
+        });
+    }
+    if let Err(health) = &round.confirmed {
+        return Some(Outcome::NotConfirmed(health.clone()));
+    }
+    if round.demand == Demand::Recovery
+        && !round.effect.is_real()
+        && let Some(server) = round.seen.sockets.unknown_server(&fault.server_ports, &(fault.active..fault.ended()))
+    {
+        return Some(Outcome::UnknownAddress(server));
+    }
+    if has_met_failure(case) {
+        return None;
     }
 
-    fn is_missed(&self, etcd: &EtcdHistory, measured: &Measured) -> bool {
-        let has_hits = etcd.plan.fault_of_service().is_none() || self.fault.evidence.verdict() != Verdict::Untested;
-        !(has_hits && self.has_met_failure(etcd, measured))
-    }
-
-    /// What the service's own results and sockets show. The traffic of members and checks is not among them.
-    pub(super) fn has_met_failure(&self, etcd: &EtcdHistory, measured: &Measured) -> bool {
-        let fault = self.fault;
-        // An election affects every member, and its round starts only if the service uses one.
-        if self.has_sent_to_peer_during_fault() || etcd.plan.victims == Victims::Leader {
-            return true;
-        }
-        if etcd.plan.fault_of_service().is_none() {
-            let mut connections = self.sockets.connections.iter();
-            return connections.any(|one| one.first_seen <= fault.injected && one.last_established >= fault.requested);
-        }
-        let is_stuck = !self.limits_during_fault().overdue(&self.stalls_during_fault()).is_empty();
-        self.has_reacted(measured) || is_stuck
-    }
-
-    fn has_reacted(&self, measured: &Measured) -> bool {
-        measured.has_error_during_fault || measured.silence > self.pace.stall()
-    }
-
-    /// Why the successes under the fault may have come from a cache.
-    pub(super) fn doubt_about_failover(&self, etcd: &EtcdHistory, measured: &Measured) -> Option<Problem> {
-        if etcd.plan.demand == Demand::Nothing || self.limits.allows_offline {
-            return None;
-        }
-        let limit = self.limits.gap?;
-        let reason = match self.longest_time_without(self.data_from_healthy(), self.fault.active) {
-            None => "received no data from a healthy member".into(),
-            Some(time) if time > limit + MARGIN => format!("received no data from a healthy member for {}", text(time)),
-            Some(time) if time > self.pace.stall() && !self.has_reacted(measured) && !self.has_traffic_moved(etcd) => {
-                format!("nothing shows that its work has moved away from {}", etcd.victims())
-            }
-            Some(_) if self.has_reacted(measured) || etcd.has_events => return None,
-            Some(_) => format!("{} received no data from a healthy member", etcd.left_behind.as_ref()?),
-        };
-        let reason = format!("the service kept answering, but {reason} (--allow-offline accepts that)");
-        Some(Problem::untested("answered only from its cache", reason, Some(WRITE_AND_WAIT)))
-    }
-
-    pub(super) fn doubt_about_checks(&self, etcd: &EtcdHistory) -> Option<Problem> {
-        self.doubt_about_watch(etcd).or_else(|| etcd.awaited_check.map(lacks_run_of))
-    }
-
-    fn doubt_about_watch(&self, etcd: &EtcdHistory) -> Option<Problem> {
-        if self.limits.allows_offline || !self.is_watch_missing(etcd) {
-            return None;
-        }
-        let reason = "a watch did not resume, and --request did not notice (--allow-offline accepts that)";
-        Some(Problem::untested("its watch did not resume", reason.into(), Some(WRITE_AND_WAIT)))
-    }
-
-    /// The evidence for a failover if the requests do not need etcd. Data from a member that was in use anyway may be
-    /// a lease or a ping, and a connection that stays with the failed member may be a watch.
-    fn has_traffic_moved(&self, etcd: &EtcdHistory) -> bool {
-        let has_watch_moved = etcd.has_events || etcd.watch == WatchState::Reopened;
-        if etcd.plan.demand != Demand::Failover || !etcd.is_victim_in_use() || has_watch_moved {
-            return true;
-        }
-        let mut sources = self.data_from_healthy().map(|timed| timed.exchange.contact.endpoint);
-        let has_new_member = etcd.unused.is_empty() || sources.any(|source| etcd.unused.contains(&source));
-        has_new_member && self.kept_connections(etcd).next().is_none() && !self.still_polls_victim()
-    }
-
-    /// A service can stay with a member that still answers, and open a new connection for each poll.
-    fn still_polls_victim(&self) -> bool {
-        let late = self.fault.injected + self.limits.gap.unwrap_or_default()..self.fault.ended();
-        self.sockets.exchanges(Flow::Received).any(|timed| timed.exchange.is_peer && late.contains(&timed.before))
-    }
-
-    /// Whether there was a watch before the fault, and nothing shows that it works now. Events on a connection that also
-    /// carries requests are harder to recognize, so they count only if that connection has stayed with the failed member.
-    pub(super) fn is_watch_missing(&self, etcd: &EtcdHistory) -> bool {
-        let mut kept = self.kept_connections(etcd);
-        let has_frozen_watch = kept.any(|connection| self.had_frequent_events(connection));
-        let needs_new_watch = etcd.watch == WatchState::OnFailedMember && !self.may_watch_have_survived(etcd);
-        let has_lost_quiet_watch = needs_new_watch || etcd.has_lost_all_watches;
-        !etcd.has_events && (has_frozen_watch || has_lost_quiet_watch || !etcd.report.watched_members.is_empty())
-    }
-
-    /// A watch that need not leave its member continues on a connection that has outlasted the fault.
-    fn may_watch_have_survived(&self, etcd: &EtcdHistory) -> bool {
-        let mut open = self.sockets.open_connections();
-        etcd.plan.demand != Demand::Failover
-            && open.any(|one| one.first_seen <= self.fault.injected && one.last.tcp.is_established())
+    let has_worked = !rules::is_any_broken(case);
+    match about_missing_parts(case) {
+        Some(missing) if has_worked => Some(missing),
+        _ => Some(Outcome::NotAffected { has_worked }),
     }
 }
 
-pub(super) fn lacks_run_of(option: &str) -> Problem {
-    Problem::untested("a check did not run", format!("{option} gave no result while it had to succeed"), None)
+/// What the service's own results and sockets show. The traffic of members and checks is not among them.
+fn has_met_failure(case @ Case { round, evidence }: Case) -> bool {
+    let fault = &round.fault;
+    let has_sent = evidence.has_sent_to_peer_during_fault();
+    let mut connections = evidence.sockets.connections.iter();
+    match round.effect {
+        Effect::Blocked | Effect::Flapping => {
+            fault.evidence.verdict() != Verdict::Untested
+                && (has_sent || has_reacted(evidence) || !rules::stuck(case).is_empty())
+        }
+        Effect::Isolated | Effect::Down => {
+            has_sent
+                || connections.any(|one| one.first_seen <= fault.injected && one.last_established >= fault.requested)
+        }
+        // An election affects every member, and its round starts only if the service uses one.
+        Effect::Deposed => true,
+    }
+}
+
+fn has_reacted(evidence @ Evidence { trace, fault, pace, assume, .. }: Evidence) -> bool {
+    !evidence.errors_during_fault().is_empty()
+        || trace.longest_gap(evidence.injection(), fault.ended(), assume) > pace.stall()
+}
+
+/// Why the successes under the failure may have come from a cache.
+pub(super) fn about_successes(case @ Case { round, evidence }: Case) -> Option<Outcome> {
+    if round.demand == Demand::Recovery || round.limits.allows_offline {
+        return None;
+    }
+    let fault = &round.fault;
+    let sign = match evidence.longest_time_without(case.data_from_healthy(), fault.active) {
+        None => CacheSign::NoData(fault.ended().saturating_sub(fault.active)),
+        Some(time) if time > case.limit() + MARGIN => CacheSign::NoData(time),
+        Some(_) if has_reacted(evidence) || has_events(round) => return None,
+        Some(time) if time > round.pace.stall() && !has_traffic_moved(case) => CacheSign::NotMoved,
+        Some(_) => {
+            let before = fault.working_since..fault.requested;
+            let sockets = &round.seen.sockets;
+            CacheSign::LeftBehind(sockets.process_left_behind(
+                &round.before.failing,
+                &before,
+                &unusable(round),
+                &round.working_time(),
+            )?)
+        }
+    };
+    Some(Outcome::Cached(sign))
+}
+
+/// The evidence for a failover if the requests do not need etcd. Data from a member that was in use anyway may be a
+/// lease or a ping, and a connection that stays with the victim may be a watch.
+fn has_traffic_moved(case @ Case { round, .. }: Case) -> bool {
+    if !case.must_move() || has_watch_moved(round) {
+        return true;
+    }
+    let unused = &round.before.unused;
+    let has_new_member =
+        unused.is_empty() || case.data_from_healthy().any(|timed| unused.contains(&timed.exchange.contact.endpoint));
+    let late = round.fault.injected + case.limit()..round.fault.ended();
+    let still_polls_victim = case.contacts(Flow::Received, late).any(|is_victim| is_victim);
+    has_new_member && case.kept_connections().next().is_none() && !still_polls_victim
+}
+
+/// What the requests may not have noticed.
+pub(super) fn about_missing_parts(case @ Case { round, .. }: Case) -> Option<Outcome> {
+    let lacks_check = round.seen.awaited_check.map(Outcome::CheckNotRun);
+    if round.limits.allows_offline {
+        return lacks_check;
+    }
+    if has_lost_watch_on_shared_cluster(case) {
+        return Some(Outcome::WatchesMissing(None));
+    }
+    counts::missing(round).or(lacks_check)
+}
+
+/// Beside other clients, the counts show only that some watch is new. So one watch that resumes is enough.
+pub(super) fn has_lost_watch_on_shared_cluster(case @ Case { round, evidence }: Case) -> bool {
+    let Recording { before, fault, .. } = round;
+    if !before.is_shared || has_events(round) {
+        return false;
+    }
+    let had_events = !before.roles.watched_members.is_empty()
+        || case.kept_connections().any(|one| one.has_frequent_events(fault.working_since, fault.requested));
+    // A watch that does not need to move continues on a connection that has outlasted the failure.
+    let may_have_survived = round.demand != Demand::Failover
+        && evidence
+            .sockets
+            .open_connections()
+            .any(|one| one.first_seen <= fault.injected && one.last.tcp.is_established());
+    had_events || (before.has_watch_on_victim && !may_have_survived && !counts::has_new_watch(round))
+}
+
+pub(super) fn has_watch_moved(round: &Recording) -> bool {
+    (round.before.has_watch_on_victim && counts::has_new_watch(round)) || has_events(round)
+}
+
+fn has_events(round: &Recording) -> bool {
+    round.seen.sockets.has_events(&round.working_time(), &unusable(round))
+}
+
+fn unusable(round: &Recording) -> BTreeSet<SocketAddr> {
+    if round.demand == Demand::Failover { round.before.failing.clone() } else { BTreeSet::new() }
 }

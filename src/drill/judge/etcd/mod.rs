@@ -1,227 +1,228 @@
-//! Judges a round of `--etcd` with the measurements of any other round. Its sockets show only the traffic with members,
-//! and those that fail are the peers.
+//! Judges the recording of one failure of `--etcd`.
 //!
-//! The order of the questions matters:
-//!
-//! 1. An exit or a failed check fails the round, whatever else has happened.
-//! 2. Otherwise the round is untested unless the service met the failure.
-//! 3. A gap, a hang or a late error fails it, and so do errors that last after the heal.
-//! 4. Successes prove nothing without data from a healthy member, or if a watch has not resumed.
+//! `rules` has what fails a round, `doubts` and `counts` what leaves it untested, and `causes` what selects a hint.
+//! `timing` tells the runner whether something is still undecided.
 
+mod causes;
+mod counts;
 mod doubts;
-mod failures;
+mod rules;
 mod strip;
 mod timing;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::Duration;
 
-pub(in crate::drill) use self::doubts::WRITE_AND_WAIT;
-use self::doubts::lacks_run_of;
+use serde::{Deserialize, Serialize};
+
+pub(in crate::drill) use self::counts::{Census, Counts, are_leases_renewed};
 use super::activity::{Connection, TimedExchange};
 use super::measured::Measured;
 use super::overdue::stuck_connections;
-use super::verdict::Findings;
-use super::{Evidence, MARGIN, ms};
-use crate::drill::spec::{Action, Demand, EtcdPlan, Victims};
+use super::verdict::{Findings, MAX_STUCK};
+use super::{Activity, Assume, Evidence, FaultHistory, MARGIN, Pace, Trace, ms};
+use crate::drill::spec::{Demand, Effect, Limits};
 use crate::inject::Flow;
-use crate::record::{EtcdRound, EvidenceKind, RoundReport, RoundResult};
+use crate::record::outcome::{CheckKind, Outcome};
+use crate::record::{EtcdRound, EvidenceKind, MemberRoles, RoundReport, RoundResult};
 
-/// What a round of `--etcd` knows beyond the service's results and sockets.
-#[derive(Debug, Clone)]
-pub(in crate::drill) struct EtcdHistory {
-    pub(in crate::drill) plan: EtcdPlan,
-    /// The members that fail, and those that the service used.
-    pub(in crate::drill) report: EtcdRound,
+/// A shorter pause of drill does not let a pool close its idle connections.
+const POOL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// All that the verdict depends on. Times count from the start of the round.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Recording {
+    pub(in crate::drill) demand: Demand,
+    pub(in crate::drill) effect: Effect,
+    pub(crate) limits: Limits,
+    pub(in crate::drill) pace: Pace,
+    pub(in crate::drill) before: BeforeFailure,
+    pub(in crate::drill) fault: FaultHistory,
     /// When the failure was known to be in effect, or else what the health checks have found instead.
     pub(in crate::drill) confirmed: Result<Duration, String>,
-    pub(in crate::drill) failed_check: Option<FailedCheck>,
-    /// A check that has not yet had a run that counts.
-    pub(in crate::drill) awaited_check: Option<&'static str>,
-    /// Whether a watch has delivered events from a healthy member, or after the heal if all members fail.
-    pub(in crate::drill) has_events: bool,
-    pub(in crate::drill) watch: WatchState,
-    /// Whether a member served a watch before the fault, and none does now.
-    pub(in crate::drill) has_lost_all_watches: bool,
-    /// A process that used a lasting connection to a failed member, and has received nothing from a healthy one.
-    pub(in crate::drill) left_behind: Option<String>,
-    /// The endpoints of the members that the service did not use before the fault.
+    pub(in crate::drill) seen: Observations,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(in crate::drill) struct BeforeFailure {
+    pub(in crate::drill) roles: MemberRoles,
+    /// The endpoints of the victims.
+    pub(in crate::drill) failing: BTreeSet<SocketAddr>,
+    /// The endpoints of the members that sent the service no data.
     pub(in crate::drill) unused: BTreeSet<SocketAddr>,
-    /// A server that is not among the members, and that the service used in a round that should leave it none.
-    pub(in crate::drill) bypass: Option<SocketAddr>,
-    /// Whether the round has ended without a wait for the recovery.
-    pub(in crate::drill) is_cut_short: bool,
+    /// The members that the service has left in earlier rounds, and does not use now.
+    pub(in crate::drill) avoided: Vec<String>,
+    pub(in crate::drill) counts: Counts,
+    /// Whether etcd's counts include other clients.
+    pub(in crate::drill) is_shared: bool,
+    pub(in crate::drill) has_watch_on_victim: bool,
 }
 
-/// Where the members have counted a watch, with or without events.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::drill) enum WatchState {
-    None,
-    /// Before the fault, only on members that do not fail.
-    Elsewhere,
-    OnFailedMember,
-    /// It was on a failed member, and a usable member has a new one.
-    Reopened,
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(in crate::drill) struct Observations {
+    pub(in crate::drill) trace: Trace,
+    /// Every member is a peer.
+    pub(in crate::drill) sockets: Activity,
+    pub(in crate::drill) censuses: Vec<(Duration, Census)>,
+    pub(in crate::drill) failed_check: Option<FailedCheck>,
+    /// A check that has not had a run that counts.
+    pub(in crate::drill) awaited_check: Option<CheckKind>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(in crate::drill) struct FailedCheck {
-    pub(in crate::drill) option: &'static str,
+    pub(in crate::drill) check: CheckKind,
     pub(in crate::drill) at: Duration,
     pub(in crate::drill) message: String,
 }
 
-/// Why a round has not passed.
-struct Problem {
-    result: RoundResult,
-    summary: String,
-    reasons: Vec<String>,
-    hint: Option<String>,
-    /// Whether the service worked throughout, and only did not meet the failure.
-    is_harmless_miss: bool,
+/// A recording under one assumption about drill's pauses.
+#[derive(Clone, Copy)]
+struct Case<'a> {
+    round: &'a Recording,
+    /// Its sockets show only the traffic with members, and only the victims are peers.
+    evidence: Evidence<'a>,
 }
 
-impl Problem {
-    fn failed(summary: impl Into<String>, reasons: Vec<String>, hint: &str) -> Self {
-        Self {
-            result: RoundResult::Failed,
-            summary: summary.into(),
-            reasons,
-            hint: Some(hint.into()),
-            is_harmless_miss: false,
+impl Recording {
+    /// A failure must hold in the best case that drill's pauses allow, and a pass in the worst.
+    pub(crate) fn judge(&self) -> RoundReport {
+        let sockets = self.seen.sockets.focused_on(&self.before.failing);
+        let best = self.case(&sockets, Assume::Best);
+        let worst = self.case(&sockets, Assume::Worst);
+        let at_best = best.outcome();
+        let at_worst = worst.outcome();
+
+        let paused = Outcome::Paused(self.seen.trace.pauses.total());
+        match (at_best.result(), at_worst.result()) {
+            (RoundResult::Failed, RoundResult::Failed) => best.report(at_best),
+            _ if self.is_overloaded() || best.may_have_missed_connections() => worst.report(paused),
+            (one, other) if one == other => worst.report(at_worst),
+            _ => worst.report(paused),
         }
     }
 
-    fn untested(summary: &str, reason: String, hint: Option<&'static str>) -> Self {
-        Self {
-            result: RoundResult::Untested,
-            summary: summary.into(),
-            reasons: vec![reason],
-            hint: hint.map(Into::into),
-            is_harmless_miss: false,
+    fn case<'a>(&'a self, sockets: &'a Activity, assume: Assume) -> Case<'a> {
+        let &Self { ref fault, pace, limits, .. } = self;
+        Case { round: self, evidence: Evidence { trace: &self.seen.trace, sockets, fault, pace, limits, assume } }
+    }
+
+    /// The time in which the service must show that it uses etcd: the failure, or the recovery from a total outage.
+    fn working_time(&self) -> Range<Duration> {
+        let fault = &self.fault;
+        if self.demand == Demand::Recovery { fault.ended()..fault.end } else { fault.active..fault.ended() }
+    }
+}
+
+impl<'a> Case<'a> {
+    fn outcome(self) -> Outcome {
+        rules::exited(self)
+            .or_else(|| rules::check_failed(self.round))
+            .or_else(|| doubts::about_failure(self))
+            .or_else(|| rules::disrupted(self))
+            .or_else(|| rules::not_recovered(self))
+            .or_else(|| doubts::about_successes(self))
+            .or_else(|| rules::not_reconnected(self))
+            .or_else(|| doubts::about_missing_parts(self))
+            .unwrap_or_else(|| self.pass())
+    }
+
+    fn pass(self) -> Outcome {
+        if self.round.demand == Demand::Recovery {
+            return Outcome::Recovered(self.recovery_time().unwrap_or_default());
+        }
+        match self.failover_time() {
+            Some(after) if after <= self.limit() => Outcome::FailedOver(after),
+            _ if self.data_from_healthy().next().is_none() => Outcome::WorkedOffline,
+            _ => Outcome::KeptWorking(self.evidence.longest_gap()),
         }
     }
-}
 
-impl EtcdHistory {
-    fn victims(&self) -> String {
-        if self.plan.victims == Victims::All { "any member".into() } else { self.report.members.join(", ") }
-    }
-
-    fn is_victim_in_use(&self) -> bool {
-        self.report.members.iter().any(|member| self.report.members_in_use.contains(member))
-    }
-}
-
-impl Evidence<'_> {
-    pub(super) fn judge_service(&self, etcd: &EtcdHistory) -> RoundReport {
-        let measured = Measured::new(self);
-        let findings = Findings::of(self);
-        let mut report = self.measurements(&measured, &findings);
-        let mut details = EtcdRound { each_second: self.each_second(), ..etcd.report.clone() };
-        // The service need not use the member that fails, as in an election.
+    fn report(self, outcome: Outcome) -> RoundReport {
+        let evidence = &self.evidence;
+        let mut report = evidence.measurements(&Measured::new(evidence), &Findings::default());
+        let mut roles = self.round.before.roles.clone();
         report.missing_evidence = None;
         report.evidence = Some(EvidenceKind::Sockets);
-        report.down_throughout = self.is_down_throughout();
-        report.hung = !findings.during.is_empty();
+        report.down_throughout = evidence.is_down_throughout();
+        report.recovery_ms = self.recovery_time().map(ms);
+        report.recovery_successes =
+            rules::recovery_streak(self).map(|streak| evidence.trace.count_successes(streak.first));
 
-        let Some(problem) = self.problem(etcd, &measured, &findings) else {
-            report.stuck.clear();
+        if outcome.result() == RoundResult::Passed {
             report.moved_to = self.data_from_healthy().next_back().map(|timed| timed.exchange.contact.endpoint);
-            if self.kept_connections(etcd).next().is_some() {
-                details.idle_members.extend_from_slice(&details.members);
+            if self.kept_connections().next().is_some() {
+                roles.idle_members.extend_from_slice(&roles.members);
             }
-            details.failover_ms = self.failover_time(etcd).map(ms);
-            details.summary = summary_of_pass(&report, &details, etcd.plan.demand);
-            return RoundReport { etcd: Some(details), ..report };
-        };
-        if etcd.is_cut_short {
-            report.stuck = stuck_connections(&self.suspect_stalls());
-            report.recovery_ms = None;
-            report.recovery_successes = None;
+        } else if outcome.result() == RoundResult::Failed {
+            let after = rules::stuck_after_heal(self);
+            report.hung = !rules::stuck(self).is_empty();
+            report.partial_recovery = report.recovery_ms.is_some() && !after.is_empty();
+            report.stuck = stuck_connections(&[after, causes::suspects(self)].concat());
+            report.stuck.truncate(MAX_STUCK);
         }
-        details.was_missed = problem.is_harmless_miss;
-        details.summary = problem.summary;
-        details.failed_check = etcd.failed_check.as_ref().map(|check| check.option);
-
-        RoundReport {
-            result: problem.result,
-            reasons: problem.reasons,
-            hint: problem.hint,
-            etcd: Some(details),
-            ..report
-        }
+        report.etcd = Some(EtcdRound { roles, each_second: strip::each_second(evidence), ..EtcdRound::default() });
+        report.with_outcome(outcome)
     }
 
-    fn problem(&self, etcd: &EtcdHistory, measured: &Measured, findings: &Findings) -> Option<Problem> {
-        if let Some(problem) = self.exit_or_failed_check(etcd).or_else(|| self.doubt_about_failure(etcd, measured)) {
-            return Some(problem);
-        }
-        if let Some(problem) = self.failure_under_fault(etcd) {
-            return Some(problem);
-        }
-        if etcd.is_cut_short {
-            let option = etcd.awaited_check.unwrap_or("--request");
-            return Some(lacks_run_of(option));
-        }
-        let recovery = self.failed_recovery(measured, findings);
-        if measured.reported_recovery.is_none() {
-            return recovery;
-        }
-        self.doubt_about_failover(etcd, measured).or(recovery).or_else(|| self.doubt_about_checks(etcd))
+    fn limit(self) -> Duration {
+        self.round.limits.for_gaps()
     }
 
-    /// The data that can have provided a success under the fault.
-    fn data_from_healthy(&self) -> impl DoubleEndedIterator<Item = &TimedExchange> {
-        let fault = self.fault;
-        self.sockets.exchanges(Flow::Received).filter(move |timed| {
-            let is_healthy = !timed.exchange.is_peer || fault.kind.leaves_peer_usable();
+    fn may_have_missed_connections(self) -> bool {
+        let Evidence { trace, fault, .. } = self.evidence;
+        let longest = trace.pauses.longest(fault.requested.saturating_sub(POOL_TIMEOUT), fault.active + POOL_TIMEOUT);
+        longest >= POOL_TIMEOUT && self.evidence.may_have_emptied_pool()
+    }
+
+    /// The data that can have provided a success under the failure.
+    fn data_from_healthy(self) -> impl DoubleEndedIterator<Item = &'a TimedExchange> {
+        let fault = self.evidence.fault;
+        self.evidence.sockets.exchanges(Flow::Received).filter(move |timed| {
+            let is_healthy = !timed.exchange.is_peer || self.round.effect == Effect::Flapping;
             is_healthy && timed.before > fault.active && timed.after < fault.ended()
         })
     }
 
-    /// The connections that the service has held to its failed member throughout. Each may be a watch.
-    fn kept_connections(&self, etcd: &EtcdHistory) -> impl Iterator<Item = &Connection> {
-        let fault = self.fault;
-        let must_leave = etcd.plan.demand == Demand::Failover;
-        self.sockets.connections.iter().filter(move |one| {
+    /// For each exchange with a member in this time, whether that member is a victim.
+    fn contacts(self, flow: Flow, during: Range<Duration>) -> impl Iterator<Item = bool> {
+        let exchanges = self.evidence.sockets.exchanges(flow);
+        exchanges.filter(move |timed| during.contains(&timed.before)).map(|timed| timed.exchange.is_peer)
+    }
+
+    /// The connections that the service has held throughout to a member that it had to leave. Each may be a watch.
+    fn kept_connections(self) -> impl Iterator<Item = &'a Connection> {
+        let fault = self.evidence.fault;
+        let must_leave = self.round.demand == Demand::Failover;
+        self.evidence.sockets.connections.iter().filter(move |one| {
             must_leave && one.first_seen <= fault.injected && one.last_established + MARGIN >= fault.ended()
         })
     }
 
-    /// A gRPC client leaves a member that still answers by cancelling its streams. That gets no reply, and the connection
-    /// stays open. So only a watch that has not resumed is stuck there.
-    pub(super) fn may_be_abandoned(&self, connection: &Connection) -> bool {
-        let Some(etcd) = &self.fault.etcd else { return false };
-        let still_answers = matches!(etcd.plan.action, Action::Isolate | Action::Flap(_));
-        let is_watch = self.is_stream(connection) && self.had_frequent_events(connection);
-        still_answers && (etcd.has_events || !is_watch)
+    fn must_move(self) -> bool {
+        let MemberRoles { members, members_in_use, .. } = &self.round.before.roles;
+        self.round.demand == Demand::Failover && members.iter().any(|member| members_in_use.contains(member))
     }
 
-    fn had_frequent_events(&self, connection: &Connection) -> bool {
-        connection.has_frequent_events(self.fault.working_since, self.fault.requested)
-    }
-
-    /// From the injection until the last sign of trouble, or until a healthy member first sent data. A service whose
-    /// requests stay slow has not failed over, although each of them may meet the limit.
-    fn failover_time(&self, etcd: &EtcdHistory) -> Option<Duration> {
-        if etcd.plan.demand != Demand::Failover || !etcd.is_victim_in_use() {
-            return None;
-        }
+    /// From the injection until the last sign of trouble with the victim. `None` if that lasted until the heal.
+    fn failover_time(self) -> Option<Duration> {
+        let Evidence { trace, fault, pace, assume, .. } = self.evidence;
         let first_data = self.data_from_healthy().next()?.before;
-        let streak = self.trace.streak(Duration::ZERO, self.fault.ended(), self.pace.stall(), self.assume)?;
-        let time = self.since_injection(first_data.max(streak.first));
-        (time <= self.limits.gap.unwrap_or(Duration::MAX)).then_some(time)
+        let streak = trace.streak(fault.active, fault.ended(), self.limit(), assume)?;
+        let last_wait = rules::waits_for_victim(self, pace.stall()).pop().unwrap_or_default();
+        let end = first_data.max(streak.first).max(last_wait.end);
+        (self.must_move() && end < fault.ended()).then(|| self.evidence.since_injection(end))
     }
-}
 
-fn summary_of_pass(report: &RoundReport, details: &EtcdRound, demand: Demand) -> String {
-    let seconds = |ms: f64| format!("{:.1} s", ms / 1e3);
-    match (details.failover_ms, report.recovery_ms) {
-        (Some(failover), _) => format!("failover after {}", seconds(failover)),
-        (None, _) if demand != Demand::Nothing && report.moved_to.is_none() => "worked without etcd".into(),
-        (None, Some(recovery)) if demand == Demand::Nothing => format!("recovered after {}", seconds(recovery)),
-        (None, _) => format!("longest gap {}", seconds(report.longest_gap_ms)),
+    /// From the heal until the service worked for good, and after a total outage until it had data from etcd.
+    fn recovery_time(self) -> Option<Duration> {
+        rules::recovery_streak(self)?;
+        let working = rules::time_until_working(self);
+        if self.round.demand != Demand::Recovery || self.round.limits.allows_offline {
+            return Some(working);
+        }
+        Some(working.max(self.evidence.since_recovery_start(rules::first_data_after_heal(self)?)))
     }
 }

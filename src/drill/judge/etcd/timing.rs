@@ -1,113 +1,89 @@
-//! Decides when a round of `--etcd` may heal its failure, and when it may end.
-//!
-//! A fault normally lasts for `--down`. It ends sooner if the round has failed, or if the service has shown beyond doubt
-//! that it has left the member. Successes alone do not show that: a check that tolerates stale data succeeds at first,
-//! and a lease that still depends on the member takes time to expire.
+//! Tells the runner whether the verdict needs more time. That can make a failure last longer than `--down`, but never
+//! shorter. Every wait ends, because what it waits for either happens or exceeds its limit.
 
 use std::time::Duration;
 
-use super::EtcdHistory;
-use crate::drill::judge::measured::Measured;
-use crate::drill::judge::verdict::Findings;
+use super::{Case, Recording, counts, doubts, rules};
+use crate::drill::judge::gaps::have_stopped;
 use crate::drill::judge::{Assume, Evidence, MARGIN};
 use crate::drill::spec::Demand;
+use crate::linux::netlink::sockets::TcpState;
 
-/// For how long the service must work without an error before its fault ends. It covers one cycle of a flap.
+/// Errors and long waits have not stopped unless there has been none for this long.
 const QUIET: Duration = Duration::from_secs(5);
-/// A service that fails a third of its requests at random has this many successes in a row in under 1% of all tries.
-const QUIET_SUCCESSES: u64 = 12;
-
 /// With a slow request, `--settle` alone would accept a service that fails every third one.
 const RECOVERY_SUCCESSES: u64 = 5;
 
-impl Evidence<'_> {
-    /// Whether the round has failed, whatever happens after the heal.
-    pub(in crate::drill) fn has_service_failed(&self) -> bool {
-        let Some(etcd) = &self.fault.etcd else { return false };
-        self.exit_or_failed_check(etcd).is_some() || self.failure_under_fault(etcd).is_some()
-    }
-
-    pub(in crate::drill) fn may_heal_service(&self) -> bool {
-        let Some(etcd) = &self.fault.etcd else { return true };
-        let fault = self.fault;
-        if self.has_service_failed() {
-            return etcd.confirmed.is_ok() || fault.end >= fault.planned_end;
-        }
-        // A run of a check takes at most the limit, and the one before it may not have counted.
-        if etcd.awaited_check.is_some() && fault.end < fault.planned_end + fault.down * 2 {
-            return false;
-        }
-        // This wait ends, because an error after the limit fails the round.
-        if etcd.plan.demand == Demand::Failover && !self.have_errors_stopped(QUIET) {
-            return false;
-        }
-        self.is_fault_over() || self.assuming(Assume::Worst).has_left_for_good(etcd)
-    }
-
-    fn has_left_for_good(&self, etcd: &EtcdHistory) -> bool {
-        let fault = self.fault;
-        let Ok(confirmed) = etcd.confirmed else { return false };
-        let Some(streak) = self.trace.streak(confirmed, fault.end, self.pace.stall(), self.assume) else {
-            return false;
-        };
-        let is_long = self.trace.pauses.unpaused(streak.first, streak.last) >= QUIET
-            && self.trace.count_successes(streak.first) >= QUIET_SUCCESSES;
-        if etcd.plan.demand == Demand::Nothing || self.is_watch_missing(etcd) || etcd.left_behind.is_some() || !is_long
-        {
-            return false;
-        }
-
-        let since = fault.end.saturating_sub(QUIET.saturating_sub(MARGIN));
-        let still_uses_victim =
-            self.sockets.open_connections().next().is_some() || !self.sockets.peer_contacts(since).is_empty();
-        let unserved = self.longest_time_without(self.data_from_healthy(), since);
-        let is_each_success_served = unserved.is_some_and(|time| time <= self.pace.stall());
-        !still_uses_victim && is_each_success_served && self.has_met_failure(etcd, &Measured::new(self))
-    }
-
-    /// Once errors have returned after a success, the service needs a longer streak, as under the fault.
-    fn is_recovery_steady(&self) -> bool {
-        let Some(streak) = self.recovery_streak() else { return false };
-        let mut needed = Duration::ZERO;
-        let mut last_error = None;
-        let after_heal = self.trace.since(self.fault.recovery_start()).iter();
-        for event in after_heal.skip_while(|event| event.error().is_some()).filter(|event| event.error().is_some()) {
-            let interval = event.at.saturating_sub(last_error.unwrap_or(event.at));
-            needed = needed.max(QUIET).max(interval * 2);
-            last_error = Some(event.at);
-        }
-        streak.last >= streak.first + needed && self.trace.count_successes(streak.first) >= RECOVERY_SUCCESSES
-    }
-
-    /// Whether the service has recovered, or has had its time to do so.
-    pub(in crate::drill) fn is_service_settled(&self) -> bool {
-        let Some(etcd) = &self.fault.etcd else { return true };
-        if self.has_service_failed() {
+impl Recording {
+    /// Whether to hold the failure, or after the heal to keep observing.
+    pub(crate) fn is_undecided(&self) -> bool {
+        let fault = &self.fault;
+        if fault.end < fault.planned_end {
             return true;
         }
-        let waited = self.trace.pauses.unpaused(self.fault.recovery_start(), self.fault.end);
-        let limit = self.limits.for_recovery();
-        if etcd.awaited_check.is_some() {
-            return waited > limit + self.fault.down * 2;
+        let sockets = self.seen.sockets.focused_on(&self.before.failing);
+        let case = self.case(&sockets, Assume::Best);
+        if self.is_overloaded() || rules::is_any_broken(case) {
+            return false;
         }
-
-        let start = self.fault.recovery_start();
-        let streak = self.trace.streak(start, self.fault.end, self.pace.stall(), self.assume);
-        let is_steady = self.is_recovery_steady();
-        let is_watch_awaited = self.is_watch_missing(etcd) && etcd.plan.demand == Demand::Nothing;
-        let has_recovered = is_steady && Measured::new(&self.assuming(Assume::Worst)).recovery.is_some();
-        if has_recovered && !is_watch_awaited && !self.is_recovery_undecided() {
+        // A run of a check takes at most `--down`, and the one before it may not have counted.
+        if self.seen.awaited_check.is_some() && fault.end < fault.healed.unwrap_or(fault.planned_end) + fault.down * 2 {
             return true;
         }
-        if !Findings::of(self).after.is_empty() {
-            return true;
-        }
-
-        // A streak that has begun in time may still become steady, and a connection may have a longer limit.
-        let may_become_steady =
-            !is_steady && streak.is_some_and(|streak| self.since_recovery_start(streak.first) <= limit);
-        let longest_limit = limit.max(self.limits.stuck.unwrap_or_default());
-        let is_stall_undecided = self.is_recovery_undecided() && waited <= longest_limit + limit;
-        waited > limit && !may_become_steady && !is_stall_undecided
+        if fault.healed.is_some() { is_recovery_undecided(case) } else { is_failure_undecided(case) }
     }
+
+    /// Paused time counts towards no limit, so it needs its own.
+    pub(super) fn is_overloaded(&self) -> bool {
+        self.seen.trace.pauses.total() > self.limits.timeout
+    }
+}
+
+/// Whether something that was waiting at the end of `--down` still is.
+fn is_failure_undecided(case @ Case { round, evidence }: Case) -> bool {
+    let Evidence { trace, fault, sockets, .. } = evidence;
+    if trace.pauses.unpaused(fault.active, fault.end) < fault.least_observation() {
+        return true;
+    }
+    if round.demand == Demand::Recovery {
+        return false;
+    }
+
+    let is_pending =
+        |since| since <= fault.planned_end && trace.pauses.unpaused(since, fault.end) <= case.limit() + MARGIN;
+    let awaits_success = trace.successes().next_back() <= Some(fault.planned_end);
+    let awaits_data = is_pending(case.data_from_healthy().next_back().map_or(fault.active, |timed| timed.before));
+    let awaits_reply = rules::stalls(case).iter().any(|stall| stall.is_open && stall.from <= fault.planned_end);
+    let awaits_connect =
+        sockets.open_connections().any(|one| one.last.tcp.state == TcpState::SynSent && is_pending(one.first_seen));
+    awaits_success
+        || awaits_data
+        || awaits_reply
+        || awaits_connect
+        || may_trouble_return(case)
+        || counts::are_undecided(round)
+}
+
+/// Whether the next of a series of errors or long waits may still be due.
+fn may_trouble_return(case @ Case { round, evidence }: Case) -> bool {
+    let waits: Vec<_> = rules::waits_for_victim(case, rules::long_wait(case)).iter().map(|wait| wait.end).collect();
+    let is_quiet =
+        [evidence.errors_during_fault(), waits].iter().all(|times| have_stopped(times, QUIET, round.fault.end));
+    round.demand == Demand::Failover && !is_quiet
+}
+
+fn is_recovery_undecided(case @ Case { round, evidence }: Case) -> bool {
+    let Evidence { trace, fault, .. } = evidence;
+    let Some(streak) = rules::recovery_streak(case) else { return true };
+    let after_first_success = trace.since(fault.ended()).iter().skip_while(|event| event.error().is_some());
+    let relapses: Vec<_> = after_first_success.filter(|event| event.error().is_some()).map(|event| event.at).collect();
+    let is_steady = trace.pauses.unpaused(streak.first, streak.last) >= round.pace.settle
+        && trace.count_successes(streak.first) >= RECOVERY_SUCCESSES
+        && have_stopped(&relapses, QUIET, streak.last);
+
+    let has_time = trace.pauses.unpaused(fault.ended(), fault.end) <= round.limits.for_recovery();
+    let awaits_watch = has_time && round.demand == Demand::Recovery && doubts::has_lost_watch_on_shared_cluster(case);
+    let awaits_data = rules::first_data_after_heal(case).is_none();
+    let awaits_reply = rules::stalls_after_heal(case).iter().any(|stall| stall.is_open);
+    !is_steady || awaits_watch || awaits_data || awaits_reply || counts::are_undecided(round)
 }

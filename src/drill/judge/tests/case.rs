@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::drill::judge::etcd::Recording;
 use crate::drill::judge::{Activity, Assume, Evidence, FaultHistory, Observed, Pace, Trace};
 use crate::drill::spec::{DrillKind, Limits};
 use crate::fault::{Contact, Proto};
@@ -50,7 +51,7 @@ pub(super) enum Tcp {
 pub(super) struct Case {
     pub(super) events: Vec<(u64, Observed)>,
     exchanges: Vec<(u64, Exchange)>,
-    connections: Vec<Vec<(u64, Tcp)>>,
+    connections: Vec<(&'static str, Vec<(u64, Tcp)>)>,
     operations: Vec<(u64, Option<u64>)>,
     pauses: Vec<Range<u64>>,
     pub(super) blind_spot: Option<String>,
@@ -62,6 +63,8 @@ pub(super) struct Case {
     /// When another program writes to the peer.
     pub(super) bystander: Option<u64>,
     pub(super) limits: Limits,
+    /// The other facts of a round of `--etcd`, in which both servers are members.
+    pub(super) etcd: Option<Recording>,
 }
 
 impl Case {
@@ -82,7 +85,6 @@ impl Case {
             evidence: FaultEvidence::with_witness(Some([3, 1])),
             missed_error: None,
             server_ports: [7000].into(),
-            etcd: None,
         };
         let limits =
             Limits { notice: Some(ms(5000)), recover: Some(ms(5000)), timeout: ms(20_000), ..Limits::default() };
@@ -101,6 +103,7 @@ impl Case {
             slow_traffic: None,
             bystander: None,
             limits,
+            etcd: None,
         }
     }
 
@@ -138,14 +141,18 @@ impl Case {
     /// Traffic every 100 ms.
     pub(super) fn flow(mut self, flow: Flow, endpoint: &str, during: Range<u64>) -> Self {
         let contact = Contact { endpoint: endpoint.parse().unwrap(), proto: Proto::Tcp };
-        self.exchanges
-            .extend(during.step_by(100).map(|at| (at, Exchange { contact, is_peer: endpoint == PEER, flow })));
+        let is_peer = endpoint == PEER || self.etcd.is_some();
+        self.exchanges.extend(during.step_by(100).map(|at| (at, Exchange { contact, is_peer, flow })));
         self
     }
 
     /// The first connection has the local port 1.
-    pub(super) fn connection(mut self, steps: &[(u64, Tcp)]) -> Self {
-        self.connections.push(steps.into());
+    pub(super) fn connection(self, steps: &[(u64, Tcp)]) -> Self {
+        self.connection_to(PEER, steps)
+    }
+
+    pub(super) fn connection_to(mut self, server: &'static str, steps: &[(u64, Tcp)]) -> Self {
+        self.connections.push((server, steps.into()));
         self
     }
 
@@ -224,6 +231,9 @@ impl Case {
     }
 
     pub(super) fn judge(mut self) -> RoundReport {
+        if self.etcd.is_some() {
+            return self.recording_at(END).judge();
+        }
         let trace = self.trace();
         let sockets = self.sockets();
         self.evidence(&trace, &sockets).judge()
@@ -242,21 +252,16 @@ impl Case {
         self.evidence(&trace, &sockets).is_fault_over()
     }
 
-    pub(super) fn would_heal_service_at(mut self, now: u64) -> bool {
-        self.fault = FaultHistory { healed: None, heal_completed: None, end: ms(now), ..self.fault };
-        self.events.retain(|(at, _)| *at <= now);
-        self.exchanges.retain(|(at, _)| *at <= now);
-        let trace = self.trace();
-        let sockets = self.sockets();
-        self.evidence(&trace, &sockets).may_heal_service()
-    }
-
-    pub(super) fn would_end_at(mut self, now: u64) -> bool {
+    /// What drill has seen by this time.
+    pub(super) fn recording_at(mut self, now: u64) -> Recording {
         self.fault.end = ms(now);
+        self.fault.healed = self.fault.healed.filter(|healed| *healed < ms(now));
         self.events.retain(|(at, _)| *at <= now);
-        let trace = self.trace();
-        let sockets = self.sockets();
-        self.evidence(&trace, &sockets).is_service_settled()
+        let mut round = self.etcd.take().unwrap();
+        round.seen.censuses.retain(|(at, _)| *at <= ms(now));
+        round.seen.trace = self.trace();
+        round.seen.sockets = self.sockets_until(now);
+        Recording { pace: self.pace(), limits: self.limits, fault: self.fault, ..round }
     }
 
     pub(super) fn relies_on_tcp_to_notice(mut self) -> bool {
@@ -266,13 +271,19 @@ impl Case {
     }
 
     pub(super) fn sockets(&mut self) -> Activity {
+        self.sockets_until(END)
+    }
+
+    fn sockets_until(&mut self, end: u64) -> Activity {
         self.exchanges.sort_by_key(|(at, _)| *at);
         let mut activity = Activity::default();
         let mut pending = self.exchanges.iter().peekable();
-        for now in (0..=END).step_by(SAMPLE_INTERVAL).filter(|now| self.timestamp(*now) == ms(*now)) {
+        for now in (0..=end).step_by(SAMPLE_INTERVAL).filter(|now| self.timestamp(*now) == ms(*now)) {
             let exchanges = std::iter::from_fn(|| Some(pending.next_if(|(at, _)| *at <= now)?.1)).collect();
-            let connections =
-                (1..).zip(&self.connections).filter_map(|(port, steps)| state(port, steps, now)).collect();
+            let connections = (1..)
+                .zip(&self.connections)
+                .filter_map(|(port, (server, steps))| state(port, server, steps, now))
+                .collect();
             let blind_spot = self.blind_spot.clone();
             let outside_scope = self.outside_scope.clone();
             let mut sample = Sample { exchanges, connections, blind_spot, outside_scope, ..Sample::default() };
@@ -285,8 +296,8 @@ impl Case {
     }
 }
 
-fn state(port: u16, steps: &[(u64, Tcp)], now: u64) -> Option<PeerConnection> {
-    let ends = (SocketAddr::from(([10, 0, 0, 9], port)), PEER.parse().unwrap());
+fn state(port: u16, server: &str, steps: &[(u64, Tcp)], now: u64) -> Option<PeerConnection> {
+    let ends = (SocketAddr::from(([10, 0, 0, 9], port)), server.parse().unwrap());
     let mut tcp = Socket { bare_acks: 2, segment_size: SEGMENT_SIZE, ..Socket::idle(ends, Inode(port.into())) };
     if matches!(steps.first(), Some((at, Tcp::Connect)) if *at > now) {
         return None;

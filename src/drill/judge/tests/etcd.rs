@@ -1,56 +1,101 @@
 //! The rounds of `--etcd`. The fault lasts from 2 s to 12 s, and every limit is 5 s.
 
-use super::case::Tcp::{self, Close, Request};
+use std::ops::Range;
+
+use super::case::Tcp::{self, Close, Connect, Request};
 use super::case::{Case, END, HTTP2_EVENT, OTHER, PEER, assert_fails, assert_hint, ms, steadily};
-use crate::drill::judge::{EtcdHistory, FailedCheck, Observed, WatchState};
-use crate::drill::spec::DrillKind::{
-    self, AllRefused, AllRestart, AllSilent, DeadHost, DeadProcess, Election, FlapHost, HungProcess, NoQuorum,
-};
+use crate::cluster::{Lease, Watches};
+use crate::drill::judge::Observed;
+use crate::drill::judge::etcd::{BeforeFailure, Census, Counts, FailedCheck, Observations, Recording};
+use crate::drill::spec::{DrillKind, Effect, Plan};
 use crate::inject::FaultEvidence;
 use crate::inject::Flow::{Received, Sent};
-use crate::record::EtcdRound;
+use crate::record::MemberRoles;
 use crate::record::RoundResult::{self, Failed, Passed, Untested};
+use crate::record::outcome::{CheckKind, Outcome};
 
 const ANSWERED: Tcp = Tcp::Exchange(200, 1);
 
 /// A service that works with the peer until the fault, and has not yet reacted to it.
-fn unaware(kind: DrillKind) -> Case {
+fn unaware(kind: &str) -> Case {
+    let plan = Plan::all(false).into_iter().find(|plan| plan.name == kind).unwrap();
     let members = vec!["etcd1".to_owned()];
-    let etcd = EtcdHistory {
-        plan: kind.etcd_plan().unwrap(),
-        report: EtcdRound { members: members.clone(), members_in_use: members, ..EtcdRound::default() },
-        confirmed: Ok(ms(2010)),
-        failed_check: None,
-        awaited_check: None,
-        has_events: false,
-        watch: WatchState::None,
-        has_lost_all_watches: false,
-        left_behind: None,
+    let before = BeforeFailure {
+        roles: MemberRoles { members: members.clone(), members_in_use: members, ..MemberRoles::default() },
+        failing: [PEER.parse().unwrap()].into(),
         unused: [OTHER.parse().unwrap()].into(),
-        bypass: None,
-        is_cut_short: false,
+        ..BeforeFailure::default()
     };
-    Case::empty(kind).ok(0..2000).with(|case| {
-        case.fault.etcd = Some(etcd);
-        case.limits.gap = (!kind.allows_waiting()).then_some(ms(5000));
-    })
+    // Under `Slow`, the peer provides the successes.
+    let mut case = Case::empty(if plan.effect() == Effect::Flapping { DrillKind::Slow } else { DrillKind::DeadHost });
+    case.limits.gap = Some(ms(5000));
+    case.etcd = Some(Recording {
+        demand: plan.demand,
+        effect: plan.effect(),
+        limits: case.limits,
+        pace: case.pace(),
+        before,
+        fault: case.fault.clone(),
+        confirmed: Ok(ms(2010)),
+        seen: Observations::default(),
+    });
+    case.ok(0..2000)
 }
 
 /// The same service has tried the peer under the fault.
-fn service(kind: DrillKind) -> Case {
+fn service(kind: &str) -> Case {
     unaware(kind).flow(Sent, PEER, 2100..2101)
 }
 
-fn with(case: Case, change: impl FnOnce(&mut EtcdHistory)) -> Case {
-    case.with(|case| change(case.fault.etcd.as_mut().unwrap()))
+fn with(case: Case, change: impl FnOnce(&mut Recording)) -> Case {
+    case.with(|case| change(case.etcd.as_mut().unwrap()))
 }
 
-fn failed_check(etcd: &mut EtcdHistory) {
-    etcd.failed_check = Some(FailedCheck { option: "--always", at: ms(4000), message: "exit 1".into() });
+fn failed_check(etcd: &mut Recording) {
+    etcd.seen.failed_check = Some(FailedCheck { check: CheckKind::Always, at: ms(4000), message: "exit 1".into() });
 }
 
-fn lost_watch(etcd: &mut EtcdHistory) {
-    etcd.report.watched_members = vec!["etcd1".into()];
+fn lost_watch(etcd: &mut Recording) {
+    etcd.before.is_shared = true;
+    etcd.before.roles.watched_members = vec!["etcd1".into()];
+}
+
+/// One census per second. `watches` gives those of the victim and of the other member at each time.
+fn with_watches(case: Case, watches: impl Fn(u64) -> [u64; 2]) -> Case {
+    with(case, |etcd| {
+        for at in (500..END).step_by(1000) {
+            let counts = watches(at).map(|open| Some(Watches { open, ..Watches::default() }));
+            let watches = ["etcd1".to_owned(), "etcd2".to_owned()].into_iter().zip(counts).collect();
+            etcd.seen.censuses.push((ms(at), Census { watches, leases: None }));
+        }
+        etcd.before.counts = Counts::lowest(&etcd.seen.censuses[..2]).unwrap();
+        etcd.before.has_watch_on_victim = watches(0)[0] > 0;
+    })
+}
+
+/// A key whose lease is renewed all the time, except while it is `neglected`.
+fn with_lease(case: Case, ttl: u64, neglected: Range<u64>) -> Case {
+    with(case, |etcd| {
+        for at in (500..END).step_by(1000) {
+            let age = if neglected.contains(&at) { at - neglected.start } else { 0 };
+            let lease = (age < ttl).then_some(Lease { keys: 1, ttl: ms(ttl), age: ms(age) });
+            etcd.seen.censuses.push((ms(at), Census { leases: Some(Vec::from_iter(lease)), ..Census::default() }));
+        }
+        etcd.before.counts.keys = Some(1);
+    })
+}
+
+fn with_events(case: Case) -> Case {
+    case.connection_to(OTHER, &[(3000, Connect), (3100, HTTP2_EVENT), (3500, HTTP2_EVENT), (4000, HTTP2_EVENT)])
+}
+
+fn with_unknown_server(mut case: Case) -> Case {
+    let etcd = case.etcd.take();
+    case.flow(Received, "10.0.0.8:7000", 3000..3001).with(|case| case.etcd = etcd)
+}
+
+fn is_harmless_miss(case: Case) -> bool {
+    case.judge().etcd.unwrap().outcome == Outcome::NotAffected { has_worked: true }
 }
 
 fn exit(case: &mut Case) {
@@ -69,23 +114,30 @@ fn check(rows: Vec<(&str, Case, RoundResult, &str)>) {
 
 #[test]
 fn a_service_must_work_again_while_its_member_is_down() {
-    for kind in [DeadProcess, HungProcess, DeadHost, NoQuorum, Election] {
+    for kind in ["dead-process", "hung-process", "dead-host", "no-quorum", "election"] {
         let healed = |case: Case| case.ok(12_100..END);
+        let trying = || service(kind).flow(Sent, PEER, 2100..12_000);
+        let one_waits = || trying().ok(2100..END).operation(2100, Some(6600));
         let stuck_watch = steadily(HTTP2_EVENT);
         check(vec![
             ("fails over", service(kind).error(2500).ok(3000..END), Passed, "failover after 1.0 s"),
-            ("one late wait", service(kind).ok(2100..4000).ok(8500..END), Passed, "longest gap 4."),
-            ("keeps waiting", service(kind).ok(6500..7000).ok(11_500..END), Failed, "long waits kept returning"),
-            ("slow at the end", healed(service(kind).ok(2100..9000)), Passed, "longest gap 3."),
+            ("one late wait", trying().ok(2100..4000).ok(8500..END), Passed, "longest gap 4."),
+            ("keeps waiting", trying().ok(6500..7000).ok(11_500..END), Failed, "long waits kept returning"),
+            ("short waits", trying().ok_every(3500, 5500..END), Passed, "longest gap 3."),
+            ("slows down", service(kind).ok_every(4500, 6500..END), Passed, "failover after 4.5 s"),
+            ("some requests wait", one_waits().operation(7000, Some(11_500)), Failed, "long waits kept returning"),
+            ("requests wait together", one_waits().operation(3000, Some(7500)), Passed, ""),
+            ("slow at the end", healed(trying().ok(2100..9000)), Passed, "longest gap 3."),
             ("a pause is not deducted", service(kind).pause(2200..3200).ok(4000..END), Passed, "failover after 2.0 s"),
-            ("pinned", healed(service(kind).errors(2500..12_000)), Failed, "never left etcd1"),
-            ("hangs", healed(service(kind)), Failed, "never left etcd1"),
-            ("too slow", service(kind).ok(7500..END), Failed, "did not work again in time"),
+            ("pinned", healed(trying().errors(2500..12_000)), Failed, "stayed on etcd1"),
+            ("hangs", healed(service(kind)), Failed, "stopped using etcd"),
+            ("too slow", service(kind).ok(7500..END), Failed, "failover only after 5.5 s"),
             ("every third", service(kind).errors(2550..12_000).ok(2100..END), Failed, "errors kept returning"),
-            ("stale at first", service(kind).lines(2000..6000).errors(6000..9000).ok(9000..END), Failed, "in time"),
-            ("stuck watch", service(kind).ok(2000..END).connection(&stuck_watch), Failed, "stuck on etcd1"),
+            ("stale at first", service(kind).lines(2000..6000).errors(6000..9000).ok(9000..END), Failed, "after 7.0 s"),
+            ("stuck watch", service(kind).ok(2000..END).connection(&stuck_watch), Failed, " on etcd1"),
             ("exits", service(kind).ok(2000..END).with(exit), Failed, "exited"),
             ("check", with(service(kind).ok(2000..END), failed_check), Failed, "--always failed"),
+            ("a gap at the heal", service(kind).ok(2100..10_000).ok(16_000..END), Failed, "did not"),
             ("errors after the heal", service(kind).ok(2100..12_000).errors(12_100..END), Failed, "did not"),
         ]);
     }
@@ -95,21 +147,31 @@ fn a_service_must_work_again_while_its_member_is_down() {
 fn successes_without_evidence_are_untested() {
     let working = |kind| service(kind).ok(2000..END);
     let no_hits = |case: &mut Case| case.fault.evidence = FaultEvidence::default();
-    let cached = || service(DeadHost).lines(2000..12_000).ok(12_000..END);
+    let cached = || service("dead-host").lines(2000..12_000).ok(12_000..END);
     check(vec![
         ("cache", cached(), Untested, "only from its cache"),
         ("one reply, then the cache", cached().flow(Received, OTHER, 2500..2501), Untested, "only from its cache"),
         ("allowed cache", cached().with(|case| case.limits.allows_offline = true), Passed, ""),
-        ("isolated member", service(NoQuorum).lines(2000..END).flow(Received, PEER, 2000..END), Untested, "cache"),
-        ("no hits", working(DeadHost).with(no_hits), Untested, "did not affect"),
-        ("never tried the member", unaware(DeadHost).ok(2000..END), Untested, "did not affect"),
-        ("not connected", unaware(NoQuorum).ok(2000..END), Untested, "did not affect"),
-        ("connected", unaware(NoQuorum).ok(2000..END).connection(&steadily(ANSWERED)), Passed, "failover"),
-        ("on a follower", unaware(Election).ok(2000..END).with(no_hits), Passed, ""),
-        ("unconfirmed", with(working(Election), |etcd| etcd.confirmed = Err("x".into())), Untested, "not confirmed"),
-        ("lost watch", with(working(DeadProcess), lost_watch), Untested, "did not resume"),
-        ("no check", with(working(DeadHost), |etcd| etcd.awaited_check = Some("--always")), Untested, "did not run"),
-        ("bypass", with(working(AllSilent), |etcd| etcd.bypass = OTHER.parse().ok()), Untested, "unknown address"),
+        ("isolated member", service("no-quorum").lines(2000..END).flow(Received, PEER, 2000..END), Untested, "cache"),
+        ("no hits", working("dead-host").with(no_hits), Untested, "did not affect"),
+        ("never tried the member", unaware("dead-host").ok(2000..END), Untested, "did not affect"),
+        ("not connected", unaware("no-quorum").ok(2000..END), Untested, "did not affect"),
+        (
+            "connected",
+            with_events(unaware("no-quorum").ok(2000..END).connection(&steadily(ANSWERED))),
+            Passed,
+            "failover",
+        ),
+        ("on a follower", unaware("election").ok(2000..END).with(no_hits), Passed, ""),
+        ("unconfirmed", with(working("election"), |etcd| etcd.confirmed = Err("x".into())), Untested, "not confirmed"),
+        ("lost watch", with(working("dead-process"), lost_watch), Untested, "did not resume"),
+        (
+            "no check",
+            with(working("dead-host"), |etcd| etcd.seen.awaited_check = Some(CheckKind::Always)),
+            Untested,
+            "did not run",
+        ),
+        ("bypass", with_unknown_server(working("all-silent")), Untested, "unknown address"),
     ]);
     assert_hint(&cached().judge(), "writes a key");
 }
@@ -120,42 +182,94 @@ fn if_requests_need_no_etcd_the_services_own_traffic_must_move() {
         let cached = service(kind).lines(2000..END);
         (3000..END).step_by(2000).fold(cached, |case, at| case.flow(Received, OTHER, at..at + 1))
     };
-    let used_anyway = |etcd: &mut EtcdHistory| etcd.unused = ["10.0.0.3:7000".parse().unwrap()].into();
-    let left_behind = |etcd: &mut EtcdHistory| etcd.left_behind = Some("app (pid 7)".into());
-    let busy_watch = service(DeadHost).ok(2000..END).connection(&steadily(Tcp::Exchange(200, 2)));
-    let quiet_watch = || renewing(NoQuorum).connection(&steadily(ANSWERED));
+    let used_anyway = |etcd: &mut Recording| etcd.before.unused = ["10.0.0.3:7000".parse().unwrap()].into();
+    let closed = [steadily(ANSWERED), vec![(2100, Close)]].concat();
+    let busy_watch = service("dead-host").error(2500).ok(3000..END).connection(&steadily(Tcp::Exchange(200, 2)));
+    let quiet_watch = || renewing("no-quorum").connection(&steadily(ANSWERED));
     check(vec![
-        ("moves to a new member", renewing(DeadHost), Passed, "failover"),
-        ("has a lease elsewhere", with(renewing(DeadProcess), used_anyway), Untested, "only from its cache"),
+        ("moves to a new member", renewing("dead-host"), Passed, "failover"),
+        ("has a lease elsewhere", with(renewing("dead-process"), used_anyway), Untested, "only from its cache"),
         ("leaves a quiet watch behind", quiet_watch(), Untested, "only from its cache"),
-        ("a helper has the traffic", with(service(DeadProcess).ok(2000..END), left_behind), Untested, "its cache"),
-        ("a frozen watch beside requests", busy_watch, Untested, "did not resume"),
+        ("a helper has the traffic", service("dead-process").ok(2000..END).connection(&closed), Untested, "its cache"),
+        (
+            "a frozen watch beside requests",
+            with(busy_watch, |etcd| etcd.before.is_shared = true),
+            Untested,
+            "did not resume",
+        ),
         (
             "its quiet watch has moved",
-            with(quiet_watch(), |etcd| etcd.watch = WatchState::Reopened),
+            with_watches(quiet_watch().connection_to(OTHER, &[(3000, ANSWERED)]), |at| [1, (at > 3000).into()]),
             Passed,
             "failover",
         ),
-        ("its watch has moved", with(quiet_watch(), |etcd| etcd.has_events = true), Passed, "failover"),
+        ("its watch has moved", with_events(quiet_watch()), Passed, "failover"),
     ]);
 }
 
 #[test]
-fn a_watch_without_events_must_be_opened_again_unless_it_can_continue() {
-    let quiet = |case: Case| with(case, |etcd| etcd.watch = WatchState::OnFailedMember);
+fn on_a_shared_cluster_a_quiet_watch_must_be_opened_again_unless_it_can_continue() {
+    let quiet = |case: Case| {
+        with(with_watches(case, |_| [1, 1]), |etcd| {
+            etcd.before.is_shared = true;
+            etcd.before.counts.watches = 1;
+        })
+    };
     let recovered = |kind| service(kind).errors(2100..12_000).ok(12_100..END);
-    let with_events = with(quiet(service(DeadHost).ok(2000..END)), |etcd| etcd.has_events = true);
     check(vec![
-        ("only requests move", quiet(service(NoQuorum).error(2500).ok(3000..END)), Untested, "did not resume"),
-        ("closed", quiet(service(DeadProcess).ok(2000..END)), Untested, "did not resume"),
-        ("sends nothing", quiet(unaware(DeadHost).ok(2000..END)), Untested, "did not resume"),
-        ("another client's", with_events, Passed, "failover"),
-        ("closed by an outage", quiet(recovered(AllRefused)), Untested, "did not resume"),
-        ("ends by itself", with(recovered(AllSilent), |etcd| etcd.has_lost_all_watches = true), Untested, "not resume"),
-        ("outlasts an outage", quiet(recovered(AllSilent).connection(&steadily(ANSWERED))), Passed, "recovered"),
+        ("only requests move", quiet(service("no-quorum").error(2500).ok(3000..END)), Untested, "did not resume"),
+        ("closed", quiet(service("dead-process").ok(2000..END)), Untested, "did not resume"),
+        ("sends nothing", quiet(unaware("dead-host").ok(2000..END)), Untested, "did not resume"),
+        ("another client's", with_events(quiet(service("dead-host").ok(2000..END))), Passed, "failover"),
+        ("closed by an outage", quiet(recovered("all-refused")), Untested, "did not resume"),
+        ("outlasts an outage", quiet(recovered("all-silent").connection(&steadily(ANSWERED))), Passed, "recovered"),
     ]);
-    assert!(!quiet(unaware(DeadHost).ok(2000..END)).judge().etcd.unwrap().was_missed);
-    assert!(!quiet(service(DeadHost).ok(3000..END)).would_heal_service_at(11_000));
+    assert!(!is_harmless_miss(quiet(unaware("dead-host").ok(2000..END))));
+}
+
+#[test]
+fn every_watch_and_every_key_with_a_lease_must_return() {
+    let moved = || service("dead-host").ok(3000..END);
+    let recovered = || service("all-silent").errors(2100..12_000).ok(12_100..END);
+    let change = |case, time, later| with_watches(case, |at| if at < time { [3, 0] } else { later });
+    let offline = |case: Case| case.with(|case| case.limits.allows_offline = true);
+    let unanswered =
+        |etcd: &mut Recording| etcd.seen.censuses[2..].iter_mut().for_each(|(_, census)| census.watches.clear());
+    check(vec![
+        ("all move", change(moved(), 6000, [0, 3]), Passed, "failover"),
+        ("all move late", change(moved(), 9000, [0, 3]), Untested, "3 of 3 watches missing"),
+        ("one ends", change(moved(), 3000, [0, 2]), Untested, "1 of 3 watches missing"),
+        ("one stays on the victim", change(moved(), 3000, [1, 2]), Untested, "1 of 3 watches missing"),
+        ("one ends in an outage", change(recovered(), 3000, [2, 0]), Untested, "1 of 3 watches missing"),
+        ("all end after it", change(recovered(), 14_000, [0, 0]), Untested, "3 of 3 watches missing"),
+        ("no answers", with(change(moved(), 3000, [0, 3]), unanswered), Untested, "watches missing"),
+        ("allowed", offline(change(moved(), 3000, [0, 2])), Passed, "failover"),
+        ("registers again", with_lease(recovered(), 4000, 2000..20_000), Passed, "recovered"),
+        ("registers late", with_lease(recovered(), 4000, 2000..23_000), Untested, "1 of 1 keys"),
+        ("never registers again", with_lease(moved(), 4000, 2000..END), Untested, "1 of 1 keys"),
+        ("allowed too", offline(with_lease(moved(), 4000, 2000..END)), Passed, "failover"),
+    ]);
+}
+
+#[test]
+fn the_threshold_of_a_long_wait_grows_with_the_limit() {
+    for (limit, wait, code) in
+        [(15_000, 3900, "ok"), (15_000, 4100, "long-waits"), (24_000, 5900, "ok"), (24_000, 6100, "long-waits")]
+    {
+        let mut case =
+            service("hung-process").healed(35_000).flow(Sent, PEER, 2100..35_000).flow(Received, OTHER, 2100..END);
+        case.limits.gap = Some(ms(limit));
+        assert_eq!(case.ok_every(wait, 2100..END).judge().etcd.unwrap().outcome.code(), code, "{limit} {wait}");
+    }
+}
+
+#[test]
+fn a_new_connection_is_stuck_only_with_a_request_and_after_the_time_that_grpc_takes() {
+    for (bytes, closed, code) in [(100, END, "stuck"), (100, 24_000, "ok"), (33, END, "ok")] {
+        let steps = [vec![(3900, Connect)], vec![(4000, Request); bytes], vec![(closed, Close)]].concat();
+        let case = service("hung-process").healed(30_000).ok(3000..END).flow(Received, OTHER, 3000..END);
+        assert_eq!(case.connection(&steps).judge().etcd.unwrap().outcome.code(), code, "{bytes} {closed}");
+    }
 }
 
 #[test]
@@ -164,52 +278,58 @@ fn a_cancelled_stream_is_not_stuck_on_a_member_that_still_answers() {
         let steps = [steadily(step), vec![(3000, Request)]].concat();
         service(kind).ok(3500..END).connection(&steps)
     };
-    let slow_lease = service(NoQuorum).ok(3500..END).connection(&[(100, HTTP2_EVENT), (1900, HTTP2_EVENT)]);
+    let slow_lease = service("no-quorum").ok(3500..END).connection(&[(100, HTTP2_EVENT), (1900, HTTP2_EVENT)]);
     let slow_lease = slow_lease.with(|case| case.fault.working_since = ms(50));
     check(vec![
-        ("lease", cancelled(NoQuorum, ANSWERED), Passed, "failover"),
+        ("lease", cancelled("no-quorum", ANSWERED), Passed, "failover"),
         ("slow lease that looks like a stream", slow_lease, Passed, "failover"),
-        ("lease in a flap", cancelled(FlapHost, ANSWERED), Passed, ""),
-        ("moved watch", with(cancelled(NoQuorum, HTTP2_EVENT), |etcd| etcd.has_events = true), Passed, "failover"),
-        ("lost watch", cancelled(NoQuorum, HTTP2_EVENT), Failed, "stuck"),
-        ("hung member", cancelled(HungProcess, ANSWERED), Failed, "stuck"),
+        ("lease in a flap", cancelled("flap-host", ANSWERED), Passed, ""),
+        ("moved watch", with_events(cancelled("no-quorum", HTTP2_EVENT)), Passed, "failover"),
+        ("lost watch", cancelled("no-quorum", HTTP2_EVENT), Failed, "stayed on"),
+        ("hung member", cancelled("hung-process", ANSWERED), Failed, "stuck"),
     ]);
 }
 
 #[test]
 fn only_a_turn_in_which_the_service_worked_can_be_skipped() {
-    for (case, is_harmless) in [(unaware(NoQuorum).ok(2000..END), true), (unaware(NoQuorum).errors(3000..END), false)] {
-        let report = case.judge();
-        assert_eq!((report.result, report.etcd.unwrap().was_missed), (Untested, is_harmless));
-    }
+    assert!(is_harmless_miss(unaware("no-quorum").ok(2000..END)));
+    assert!(!is_harmless_miss(unaware("no-quorum").errors(3000..END)));
 }
 
 #[test]
 fn errors_that_return_after_the_heal_need_a_longer_recovery() {
-    let recovering = || service(AllRefused).errors(2100..12_000).ok(12_100..END);
-    assert!(recovering().would_end_at(13_500));
-    assert!(!recovering().error(12_550).would_end_at(14_500));
-    assert!(recovering().error(12_550).would_end_at(18_000));
-    assert!(!service(AllRefused).ok_every(600, 12_100..END).with(|case| case.period = 600).would_end_at(13_500));
+    let recovering = || service("all-refused").errors(2100..12_000).ok(12_100..END);
+    assert!(!recovering().recording_at(13_500).is_undecided());
+    assert!(recovering().error(12_550).recording_at(14_500).is_undecided());
+    assert!(!recovering().error(12_550).recording_at(18_000).is_undecided());
+    assert!(
+        service("all-refused")
+            .ok_every(600, 12_100..END)
+            .with(|case| case.period = 600)
+            .recording_at(13_500)
+            .is_undecided()
+    );
 }
 
 #[test]
 fn a_flap_allows_errors_but_no_long_gap() {
     check(vec![
-        ("pinned", service(FlapHost).errors(2500..12_000).ok(4000..7000).ok(9000..END), Passed, "longest gap"),
-        ("slow", service(FlapHost).ok(8000..END), Failed, ""),
-        ("cache", service(FlapHost).lines(2000..12_000).ok(12_000..END), Untested, "only from its cache"),
+        ("pinned", service("flap-host").errors(2500..12_000).ok(4000..7000).ok(9000..END), Passed, "longest gap"),
+        ("slow", service("flap-host").ok(8000..END), Failed, ""),
+        ("cache", service("flap-host").lines(2000..12_000).ok(12_000..END), Untested, "only from its cache"),
     ]);
 }
 
 #[test]
 fn without_any_member_a_service_must_only_stay_up_and_recover() {
-    for kind in [AllRefused, AllSilent, AllRestart] {
+    for kind in ["all-refused", "all-silent", "all-restart"] {
         let waiting = [steadily(ANSWERED), vec![(2100, Request), (12_100, Close)]].concat();
         check(vec![
             ("errors", service(kind).errors(2100..12_000).ok(13_000..END), Passed, "recovered after 1.0 s"),
             ("waits", service(kind).connection(&waiting).operation(2100, Some(12_100)).ok(12_100..END), Passed, ""),
             ("cache", service(kind).lines(2000..12_000).ok(12_000..END), Passed, "recovered"),
+            ("slows down", service(kind).ok_every(4500, 13_000..END), Passed, "recovered after 1.0 s"),
+            ("hangs later", service(kind).ok(12_100..15_000), Failed, "did not recover"),
             ("never reconnects", service(kind).lines(2000..END), Failed, "did not recover"),
             ("late", service(kind).errors(2100..18_000).ok(18_000..END), Failed, "did not recover"),
             ("one request hangs", service(kind).operation(11_000, None).ok(12_100..END), Failed, "did not recover"),
@@ -220,46 +340,56 @@ fn without_any_member_a_service_must_only_stay_up_and_recover() {
 
 #[test]
 fn a_failed_round_names_the_stuck_connection_and_the_cure() {
-    let frozen =
-        |kind| with(service(kind).connection(&steadily(ANSWERED)).healed(7100), |etcd| etcd.is_cut_short = true);
-    let report = frozen(DeadHost).with(|case| case.fault.end = ms(7100)).judge();
+    let frozen = |kind, steps: &[_]| {
+        service(kind).connection(&[&steadily(ANSWERED), steps].concat()).recording_at(12_001).judge()
+    };
+    let report = frozen("dead-host", &[]);
     assert!(report.reasons[1].contains("10.0.0.9:1 -> 10.0.0.1:7000 of app"), "{report:#?}");
-    assert_hint(&report, "keepalive");
-    assert_eq!(report.etcd.unwrap().each_second, ".|xxxxx|");
-    assert_hint(&frozen(NoQuorum).judge(), "WithRequireLeader");
-    assert_hint(&service(DeadProcess).errors(2100..12_000).ok(12_100..END).judge(), "all members");
+    assert_hint(&report, "deadline");
+    assert_eq!(report.etcd.unwrap().each_second, ".|xxxxxxxxxx|");
+    assert_hint(&frozen("dead-host", &[(6000, Tcp::Write); 17]), "sends keepalives");
+    assert_hint(&frozen("no-quorum", &[]), "Grpc-Metadata-Hasleader");
+    assert_hint(&frozen("no-quorum", &[(3000, Close)]), "deadlock");
+    assert_hint(&service("dead-process").flow(Sent, PEER, 2100..12_000).ok(12_100..END).judge(), "all members");
 }
 
 #[test]
-fn a_fault_ends_early_only_on_a_verdict() {
-    let moved = |kind| service(kind).ok(3000..END);
-    let open = steadily(ANSWERED);
-    let rows = vec![
-        ("has moved", moved(DeadHost), 8500, true),
-        ("too soon", moved(DeadHost), 7500, false),
-        ("after an error", moved(DeadHost).error(4050), 8500, false),
-        ("stale data", service(DeadHost).lines(2000..END), 11_000, false),
-        ("only a lease", service(DeadHost).lines(2000..END).flow(Received, OTHER, 7000..7001), 9000, false),
-        ("keeps a connection", moved(NoQuorum).connection(&open), 11_000, false),
-        ("still tries the member", moved(DeadProcess).flow(Sent, PEER, 7000..7001), 11_000, false),
-        ("few successes", service(DeadHost).ok_every(600, 2100..END), 8000, false),
-        ("lost watch", with(moved(DeadProcess), lost_watch), 11_000, false),
-        ("unconfirmed", with(moved(NoQuorum), |etcd| etcd.confirmed = Err("x".into())), 11_000, false),
-        ("no member", service(AllSilent).ok(2000..END), 11_000, false),
-        ("within the limit", service(DeadHost), 6500, false),
-        ("beyond the limit", service(DeadHost), 7100, true),
-        ("failed check", with(service(AllRefused), failed_check), 4100, true),
-        ("awaited check", with(service(AllRefused), |etcd| etcd.awaited_check = Some("--when-alone")), 13_000, false),
-        ("errors may return", moved(DeadHost).error(2200).error(6900).connection(&open), 12_500, false),
+fn a_failure_lasts_for_its_time_and_until_all_that_waited_then_is_decided() {
+    let moved = || service("dead-host").ok(3000..END).flow(Received, OTHER, 3000..END);
+    let hangs_late = || service("dead-host").ok(3000..11_000);
+    let awaited = |etcd: &mut Recording| etcd.seen.awaited_check = Some(CheckKind::WhenAlone);
+    // Each row has a time at which the failure must go on, and one at which it may end.
+    let rows: &[(&str, &dyn Fn() -> Case, u64, u64)] = &[
+        ("has moved", &moved, 11_900, 12_200),
+        ("has failed", &|| service("dead-host"), 11_900, 12_000),
+        ("failed check", &|| with(service("all-refused"), failed_check), 11_900, 12_000),
+        ("no member", &|| service("all-silent"), 11_900, 12_000),
+        ("a gap", &hangs_late, 15_800, 16_000),
+        ("only its cache", &|| hangs_late().lines(11_000..END), 16_000, 16_300),
+        ("a request", &|| moved().operation(11_000, None), 15_900, 16_100),
+        ("a connect", &|| moved().connection(&[(11_000, Connect)]), 16_000, 16_300),
+        ("a watch", &|| with_watches(moved(), |at| [0, (at < 11_000).into()]), 16_600, 17_600),
+        ("a lease that outlasts --down", &|| with_lease(moved(), 14_000, 2000..END), 35_600, 36_600),
+        ("errors may return", &|| moved().error(2200).error(6900), 16_200, 16_400),
+        ("awaited check", &|| with(service("all-refused"), awaited), 31_900, 32_000),
     ];
-    for (name, case, now, is_over) in rows {
-        assert_eq!(case.would_heal_service_at(now), is_over, "{name}");
+    for (name, case, too_soon, in_time) in rows {
+        assert!(case().healed(END).recording_at(*too_soon).is_undecided(), "{name}");
+        assert!(!case().healed(END).recording_at(*in_time).is_undecided(), "{name}");
     }
 }
 
 #[test]
+fn an_overloaded_round_ends_untested_once_its_pauses_exceed_the_timeout() {
+    let paused = |until| service("dead-host").ok(3000..END).pause(12_200..until).recording_at(until);
+    assert!(paused(32_000).is_undecided());
+    assert!(!paused(33_000).is_undecided());
+    assert_eq!(paused(33_000).judge().etcd.unwrap().outcome.code(), "paused");
+}
+
+#[test]
 fn strict_fails_errors_that_keep_returning_and_demands_no_failover() {
-    let strict = || Case::requesting(DeadHost).with(|case| case.limits.is_strict = true);
+    let strict = || Case::requesting(DrillKind::DeadHost).with(|case| case.limits.is_strict = true);
     let report = strict().errors(2550..12_000).ok(2100..END).judge();
     assert_fails(&report, "errors kept returning");
     assert_hint(&report, "keeps sending some requests");

@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use super::Turn;
-use crate::drill::judge::{EtcdHistory, FailedCheck, FaultHistory};
-use crate::drill::spec::Action;
+use crate::drill::judge::etcd::{FailedCheck, Recording};
+use crate::drill::spec::Demand;
 
 /// What the new runs of a check have shown.
 #[derive(Default)]
@@ -15,16 +15,16 @@ pub(super) struct CheckResult {
 }
 
 impl Turn<'_, '_> {
-    pub(super) fn update_checks(&mut self, fault: &FaultHistory, etcd: &mut EtcdHistory) {
+    pub(super) fn update_checks(&mut self, Recording { fault, seen, effect, demand, .. }: &mut Recording) {
         let start = self.execution.client.log().start;
         let always = self.judge_always(Some(start + fault.earliest_recovery()));
         let when_alone = self.judge_when_alone(start + fault.planned_end);
-        let has_quorum = fault.healed.is_some() || self.plan.action != Action::Restart;
-        etcd.failed_check = etcd.failed_check.take().or(always.failed).or(when_alone.failed);
+        let has_quorum = fault.healed.is_some() || !effect.is_real() || *demand != Demand::Recovery;
+        seen.failed_check = seen.failed_check.take().or(always.failed).or(when_alone.failed);
         let client = &self.execution.client;
-        etcd.awaited_check = match (&client.always, &client.when_alone) {
-            (Some(check), _) if has_quorum && !always.has_counted_run => Some(check.option),
-            (_, Some(check)) if self.plan.leaves_service_alone() && !when_alone.has_counted_run => Some(check.option),
+        seen.awaited_check = match (&client.always, &client.when_alone) {
+            (Some(check), _) if has_quorum && !always.has_counted_run => Some(check.kind),
+            (_, Some(check)) if self.plan.leaves_service_alone() && !when_alone.has_counted_run => Some(check.kind),
             _ => None,
         };
     }
@@ -40,7 +40,7 @@ impl Turn<'_, '_> {
             self.state.judged_runs += 1;
             if had_quorum && let Some(message) = run.failure.clone() {
                 let at = run.end - self.execution.client.log().start;
-                result.failed = Some(FailedCheck { option: check.option, at, message });
+                result.failed = Some(FailedCheck { check: check.kind, at, message });
                 break;
             }
         }
@@ -62,7 +62,7 @@ impl Turn<'_, '_> {
         }
         let failed = check.runs.iter().find_map(|run| {
             let message = run.failure.clone()?;
-            Some(FailedCheck { option: check.option, at: run.end - client.log().start, message })
+            Some(FailedCheck { check: check.kind, at: run.end - client.log().start, message })
         });
         CheckResult { failed, has_counted_run: check.runs.iter().any(|run| run.end >= planned_end) }
     }

@@ -1,43 +1,36 @@
 //! The rounds of `--etcd`. The service runs through all of them, so each round finds the members that it uses now, and
 //! what an earlier round has broken must not be blamed on a later one, nor be lost.
 //!
-//! `warm_up` waits for a steady cluster and a working service, `turn` holds and heals one failure, and `failure` applies
-//! it to the members.
+//! `warm_up` waits for a steady cluster and a working service, `turn` records one failure, and `steps` acts on the
+//! members.
 
+mod baseline;
 mod checks;
-mod failure;
+mod steps;
 mod turn;
 mod usage;
 mod warm_up;
-mod watches;
 
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
+use std::time::Instant;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::Result;
 
+use self::baseline::start_client;
 use self::usage::Usage;
-use self::warm_up::WarmUp;
-use self::watches::ServiceWatches;
 use super::{Execution, Shared, record_report, server_ports};
 use crate::cluster::Aliases;
-use crate::drill::client::{Check, Client, Overlap};
+use crate::drill::client::{Client, Messages};
 use crate::drill::context::RoundContext;
-use crate::drill::etcd::{Etcd, HealthLog, WatchLog};
+use crate::drill::etcd::{CensusLog, Etcd, HealthLog};
 use crate::drill::judge::Pace;
-use crate::drill::spec::{Drill, DrillKind, EtcdPlan, Round, Victims};
-use crate::error;
-use crate::fault::ProgramScope;
-use crate::id::ProcessId;
+use crate::drill::judge::etcd::Counts;
+use crate::drill::spec::{Plan, Round};
 use crate::inject::Sockets;
-use crate::linux::process::table::ProcessTable;
-use crate::linux::process::{Stat, cgroup};
-use crate::record::{EtcdRound, RoundReport, RoundResult};
+use crate::record::outcome::Outcome;
+use crate::record::{RoundReport, RoundResult};
 use crate::recorded_run::Failure;
 
-/// For how long the round without a fault observes the working service.
-const BASELINE: Duration = Duration::from_secs(5);
-/// No later round would notice damage that appears soon after the last one.
-const FINAL_SETTLE: Duration = Duration::from_secs(5);
 /// Maximum number of times that a round starts, if the service has an error before its fault.
 const MAX_ATTEMPTS: usize = 3;
 
@@ -50,27 +43,35 @@ pub(in crate::drill) struct EtcdRounds<'a> {
 struct State<'a> {
     etcd: &'a Etcd,
     health: &'a HealthLog,
-    watches: ServiceWatches<'a>,
+    census: &'a CensusLog,
     /// Set by the round without a fault.
-    pace: Option<Pace>,
+    pace: Pace,
+    /// The private lab's counts before the first fault.
+    counts: Option<Counts>,
     usage: Usage,
+    /// The members from which the service has failed over, each with the time.
+    left: BTreeMap<String, Instant>,
     /// When the members last returned from a failure.
     disturbed: Instant,
     /// The last round that had a fault.
     previous: &'static str,
-    /// Whether a failure of the service would be news. After a round that has not passed, it may stay broken.
-    was_working: bool,
+    service: Condition,
     /// The number of runs of `--always` that have been judged.
     judged_runs: usize,
-    /// Why the service is gone for good.
-    lost: Option<String>,
     turns: Turns,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Condition {
+    Sound,
+    /// A round has reported a problem, which may still be there.
+    Damaged,
+    Lost,
+}
+
 /// The members that get a turn in the current round.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Turns {
-    kind: Option<DrillKind>,
     pending: Vec<String>,
     done: Vec<String>,
     has_passed: bool,
@@ -80,26 +81,43 @@ struct Turns {
 struct Turn<'a, 'b> {
     execution: Execution<'a>,
     state: &'a mut State<'b>,
-    kind: DrillKind,
-    plan: EtcdPlan,
-    pace: Pace,
-    /// For how long the service must work after the heal.
-    settle: Duration,
+    plan: &'static Plan,
+}
+
+/// Why an attempt at a turn has no recording to report.
+enum Stop {
+    /// The service or the cluster was unsteady, so the turn starts again.
+    Retry,
+    Outcome(Box<Outcome>),
+    Error(anyhow::Error),
+}
+
+impl From<anyhow::Error> for Stop {
+    fn from(error: anyhow::Error) -> Self {
+        Self::Error(error)
+    }
+}
+
+impl From<Outcome> for Stop {
+    fn from(outcome: Outcome) -> Self {
+        Self::Outcome(Box::new(outcome))
+    }
 }
 
 impl<'a> EtcdRounds<'a> {
-    pub(in crate::drill) fn new(etcd: &'a Etcd, health: &'a HealthLog, watches: &'a WatchLog) -> Self {
+    pub(in crate::drill) fn new(etcd: &'a Etcd, health: &'a HealthLog, census: &'a CensusLog) -> Self {
         let state = State {
             etcd,
             health,
-            watches: ServiceWatches::new(watches),
-            pace: None,
+            census,
+            pace: Pace::default(),
+            counts: None,
             usage: Usage::new(),
+            left: BTreeMap::new(),
             disturbed: Instant::now(),
-            previous: "the round without a fault",
-            was_working: true,
+            previous: "no-fault",
+            service: Condition::Sound,
             judged_runs: 0,
-            lost: None,
             turns: Turns::default(),
         };
         Self { client: None, state }
@@ -110,23 +128,24 @@ impl<'a> EtcdRounds<'a> {
         !self.state.turns.pending.is_empty()
     }
 
-    /// Runs one turn. The round without a fault must run first.
+    /// Runs one turn. The round without a fault has no plan, and must run first.
     pub(in crate::drill) fn run(
         &mut self,
-        round: &Round,
+        plan: Option<&'static Plan>,
         context: &RoundContext,
         shared: &Shared,
     ) -> Result<(), Failure> {
+        let drill = &context.setup.drill;
+        let round = &Round { drill, number: 1, kind: None };
         let client = match &mut self.client {
             Some(client) => client,
             none => none.insert(start_client(round, context, shared, self.state.etcd)?),
         };
-        let roles = Aliases::default();
         let execution = Execution {
             context,
-            drill: round.drill,
+            drill,
             round,
-            roles: &roles,
+            roles: &Aliases::default(),
             server_ports: server_ports(context, &[]),
             shared,
             client,
@@ -134,20 +153,11 @@ impl<'a> EtcdRounds<'a> {
             marks: Vec::new(),
         };
 
-        let state = &mut self.state;
-        let report = match (round.kind, state.pace) {
-            (Some(kind), Some(pace)) => {
-                let plan = kind.etcd_plan().context("internal error: not a round of --etcd")?;
-                let is_last = round.number == round.drill.rounds().len();
-                let settle = if is_last { pace.settle.max(FINAL_SETTLE) } else { pace.settle };
-                Turn { execution, state, kind, plan, pace, settle }.run()
-            }
-            _ => state.without_fault(execution),
+        let report = match plan {
+            Some(plan) => RoundReport { kind: plan.name, ..Turn { execution, state: &mut self.state, plan }.run()? },
+            None => self.state.without_fault(execution)?,
         };
-        if report.is_err() {
-            state.turns = Turns::default();
-        }
-        record_report(context, report?)
+        record_report(context, self.state.turns.conclude(report))
     }
 
     /// Ends the service, if drill has started it.
@@ -156,233 +166,86 @@ impl<'a> EtcdRounds<'a> {
     }
 }
 
-fn start_client(round: &Round, context: &RoundContext, shared: &Shared, etcd: &Etcd) -> Result<Client> {
-    let drill = round.drill;
-    let observer = round.observe(context, round.plan_example(context, shared)?)?;
-    let mut client = Client::new(context, drill, drill.judge, observer)?;
-
-    let limit = drill.limits.notice.unwrap_or(drill.down);
-    if let Some(requests) = &mut client.requests {
-        requests.overlap = Overlap::StopAfter(limit);
-    }
-    if let Some(checks) = &drill.etcd {
-        client.always = checks.always.as_ref().map(|command| Check::new("--always", command, limit));
-        client.when_alone = checks.when_alone.as_ref().map(|command| Check::new("--when-alone", command, limit));
-    }
-
-    let endpoints = Vec::from_iter(etcd.endpoints_of(&etcd.names()));
-    if drill.request.scope.is_none() && !client.include_targets(&endpoints)? {
-        let text = "the target shares its network with playdead or a member; name the service with --scope pid:PID";
-        bail!(error::Usage(text.into()));
-    }
-    client.main_process = oldest(&running_processes(context, drill)?);
-    Ok(client)
-}
-
-/// The processes of a service that drill has not started.
-fn running_processes(context: &RoundContext, drill: &Drill) -> Result<Vec<ProcessId>> {
-    match (&drill.request.scope, drill.selectors.first()) {
-        (Some(ProgramScope::Pid(pid)), _) => Ok(vec![*pid]),
-        (Some(ProgramScope::Unit(unit)), _) => cgroup::processes_of(unit),
-        (None, Some(target)) => {
-            let namespace = target.open(&context.setup.executor.cluster)?.ns.id()?;
-            Ok(ProcessTable::default().in_netns(namespace))
-        }
-        (Some(ProgramScope::Command(_)), _) | (None, None) => Ok(Vec::new()),
-    }
-}
-
-fn oldest(pids: &[ProcessId]) -> Option<(ProcessId, Stat)> {
-    pids.iter().filter_map(|pid| Some((*pid, Stat::of(*pid)?))).min_by_key(|(pid, stat)| (stat.started, *pid))
-}
-
-impl State<'_> {
-    /// Leaves the runs of `--always` so far unjudged.
-    fn forgive_always(&mut self, client: &Client) {
-        self.judged_runs = client.always.as_ref().map_or(0, |always| always.runs.len());
-    }
-
-    fn without_fault(&mut self, mut execution: Execution) -> Result<RoundReport> {
-        let report = self.observe(&mut execution);
-        let trace = execution.client.log().trace.clone();
-        execution.record(&trace);
-        if execution.context.record.is_saved() || execution.context.cancel.is_cancelled() {
-            return report;
-        }
-        report.map_err(|error| anyhow!("{error:#}; --out DIR saves all output"))
-    }
-
-    fn observe(&mut self, execution: &mut Execution) -> Result<RoundReport> {
-        execution.phase(if execution.drill.command.is_some() { "starting the service" } else { "sending requests" });
-        let length = BASELINE.min(execution.drill.down);
-        let mut attempt = 1;
-        let (baseline, report) = loop {
-            match execution.without_fault(length) {
-                Err(_) if attempt < MAX_ATTEMPTS && execution.has_stray_error() => attempt += 1,
-                result => break result?,
-            }
-            execution.phase("the service had an error; starting the round again");
-            execution.client.start_new_log()?;
-        };
-        execution.client.log().accepts_redirects = baseline.has_redirects;
-        execution.client.log().judge = Some(baseline.judge);
-        self.pace = Some(baseline.pace);
-        execution.start_always()?;
-        self.forgive_always(execution.client);
-
-        let log = execution.client.log();
-        let since = log.sockets.last_sample().saturating_sub(length);
-        self.usage.forget_before(&self.etcd.names(), log.start + since);
-        let used = self.usage.members(self.etcd, &log, since, length);
-        self.usage.assume_connections_are_used(self.etcd, &log);
-        Ok(RoundReport { etcd: Some(used), ..report })
-    }
-}
-
-impl Execution<'_> {
-    /// Whether the service is still running and has had errors as well as successes.
-    fn has_stray_error(&self) -> bool {
-        let log = self.client.log();
-        let (successes, errors) = log.trace.counts();
-        successes > errors && errors > 0 && log.last_exit.is_none() && !self.context.cancel.is_cancelled()
-    }
-
-    /// Starts `--always`, and waits for its first success.
-    fn start_always(&mut self) -> Result<()> {
-        let start = Instant::now();
-        let Some(always) = &mut self.client.always else { return Ok(()) };
-        always.start_at(start);
-
-        let timeout = self.drill.limits.timeout;
-        let last_run = |client: &Client| Some(client.always.as_ref()?.runs.last()?.failure.clone());
-        self.wait_for_client(|client| {
-            last_run(client).is_some_and(|failure| failure.is_none() || start.elapsed() > timeout)
-        })?;
-        match last_run(self.client).flatten() {
-            Some(failure) => bail!("--always fails without a fault: {failure}"),
-            None => Ok(()),
-        }
-    }
-
-    /// Like [`wait`](Self::wait), for a condition on more than the log.
-    fn wait_for_client(&mut self, mut is_over: impl FnMut(&Client) -> bool) -> Result<()> {
-        loop {
-            self.catch_up()?;
-            if is_over(self.client) {
-                return Ok(());
-            }
-            self.sleep_until_next_poll()?;
-        }
-    }
-}
-
 impl Turn<'_, '_> {
     fn run(mut self) -> Result<RoundReport> {
-        if self.state.turns.kind != Some(self.kind) {
-            self.state.turns = Turns { kind: Some(self.kind), ..Turns::default() };
+        if let Err(obstacle) = self.state.etcd.check_needs(self.plan) {
+            return Ok(RoundReport::default().with_outcome(Outcome::Unavailable(format!("{obstacle:#}"))));
         }
-        if let Some(obstacle) = self.state.etcd.obstacle(self.plan) {
-            return Ok(self.unavailable(obstacle));
-        }
-        if let Some(reason) = self.state.lost.clone() {
-            let hint = "restart the service, and select the remaining rounds with --kinds";
-            return Ok(RoundReport {
-                hint: Some(hint.into()),
-                ..self.not_run(RoundResult::Untested, "the service is down", reason)
-            });
+        if self.state.service == Condition::Lost {
+            return Ok(RoundReport::default().with_outcome(Outcome::NotRun));
         }
 
         let report = self.run_attempts();
         let trace = self.execution.client.log().trace.clone();
         let healed = self.execution.heal();
-        self.execution.record(&trace);
-        let report = report?;
+        let log = self.execution.record(&trace);
+        let mut report = report?;
         healed?;
-        Ok(self.state.turns.conclude(report))
+
+        let details = report.etcd.get_or_insert_default();
+        details.log = self.execution.context.record.is_saved().then_some(log);
+        match details.outcome {
+            Outcome::ServiceDown { .. } => self.state.service = Condition::Lost,
+            Outcome::WatchesMissing(_) | Outcome::KeysMissing(_) => self.state.service = Condition::Damaged,
+            _ if report.recovery_ms.is_none() || report.result == RoundResult::Failed => {
+                self.state.service = Condition::Damaged
+            }
+            _ => return Ok(report),
+        }
+        details.last_messages.extend(self.execution.client.log().messages.iter().flat_map(Messages::lines));
+        Ok(report)
     }
 
     fn run_attempts(&mut self) -> Result<RoundReport> {
+        let turns = self.state.turns.clone();
         for _ in 0..MAX_ATTEMPTS {
+            self.execution.marks.clear();
             let old = self.execution.client.start_new_log()?;
             self.state.usage.remember(self.state.etcd, &old);
-            let report = match self.warm_up()? {
-                WarmUp::Ready(ready) => self.test(&ready)?,
-                WarmUp::Ended(report) => Some(*report),
-            };
-            if let Some(report) = report {
-                return Ok(report);
+            match self.attempt() {
+                Ok(report) => return Ok(report),
+                Err(Stop::Outcome(outcome)) => return Ok(RoundReport::default().with_outcome(*outcome)),
+                Err(Stop::Error(error)) => return Err(error),
+                Err(Stop::Retry) => self.state.turns = turns.clone(),
             }
             self.execution.phase("the service or the cluster was unsteady before the fault; starting the round again");
         }
-        let last_error = self.last_error();
-        let reason = format!(
-            "in all {MAX_ATTEMPTS} attempts, the service had an error or changed members before the fault, or the leader changed; last error: {last_error}"
-        );
-        Ok(self.not_run(RoundResult::Untested, "unsteady before the fault", reason))
-    }
-
-    /// The report of a turn that has not reached its fault.
-    fn not_run(&self, result: RoundResult, summary: &str, reason: String) -> RoundReport {
-        let etcd = EtcdRound { summary: summary.into(), ..EtcdRound::default() };
-        RoundReport {
-            kind: self.kind.name(),
-            result,
-            reasons: vec![reason],
-            etcd: Some(etcd),
-            ..RoundReport::default()
-        }
-    }
-
-    fn unavailable(&self, reason: String) -> RoundReport {
-        let mut report = self.not_run(RoundResult::Untested, "not possible with this cluster", reason);
-        report.etcd.get_or_insert_default().unavailable = true;
-        report
-    }
-
-    /// Chooses the members that fail now. Empty if the service no longer uses a member that has not had its turn.
-    fn choose_victims(&self, used: &EtcdRound, leader: &str) -> Vec<String> {
-        let turns = &self.state.turns;
-        match self.plan.victims {
-            Victims::All => self.state.etcd.names(),
-            Victims::Leader => vec![leader.to_owned()],
-            Victims::InUse => {
-                let mut untested = used.members_in_use.iter().filter(|member| !turns.done.contains(member));
-                let pending = untested.clone().find(|member| turns.pending.contains(member));
-                pending.or(untested.next()).cloned().into_iter().collect()
-            }
-        }
+        Ok(RoundReport::default().with_outcome(Outcome::Unsteady { last_error: self.last_error() }))
     }
 }
 
 impl Turns {
-    /// Plans the next turn. The first one finds the members in use, and a turn that does not pass is the last.
-    fn conclude(&mut self, report: RoundReport) -> RoundReport {
-        let Some(etcd) = &report.etcd else { return report };
-        let has_turns = self.kind.and_then(DrillKind::etcd_plan).is_some_and(|plan| plan.victims == Victims::InUse);
-        if has_turns && self.done.is_empty() {
-            self.pending.clone_from(&etcd.members_in_use);
+    /// Chooses the next member. The first turn finds those in use, and `in_use` is never empty.
+    fn take(&mut self, in_use: &[String]) -> String {
+        if self.done.is_empty() {
+            self.pending = in_use.to_vec();
         }
+        let position = self.pending.iter().position(|member| in_use.contains(member));
+        let mut member = self.pending.remove(position.unwrap_or_default());
         // A member that has taken the place of a pending one also takes its turn.
-        let position = self.pending.iter().position(|member| etcd.members.contains(member));
-        if !self.pending.is_empty() {
-            self.pending.remove(position.unwrap_or_default());
+        if position.is_none()
+            && let Some(successor) = in_use.iter().find(|member| !self.done.contains(member))
+        {
+            member.clone_from(successor);
         }
-        self.done.extend_from_slice(&etcd.members);
+        self.done.push(member.clone());
+        member
+    }
 
-        if etcd.was_missed && (self.has_passed || !self.pending.is_empty()) {
-            let etcd = EtcdRound { summary: "the service did not use it".into(), ..etcd.clone() };
-            return RoundReport {
-                result: RoundResult::Skipped,
-                reasons: Vec::new(),
-                hint: None,
-                etcd: Some(etcd),
-                ..report
-            };
+    /// A turn that has not affected a working service is skipped if another one tests the round. Any other turn that
+    /// does not pass is the last.
+    fn conclude(&mut self, mut report: RoundReport) -> RoundReport {
+        if is_harmless_miss(&report) && (self.has_passed || !self.pending.is_empty()) {
+            report = report.with_outcome(Outcome::NotUsed);
         }
-        self.has_passed = report.result == RoundResult::Passed;
-        if !self.has_passed {
-            self.pending.clear();
+        self.has_passed |= report.result == RoundResult::Passed;
+        if self.pending.is_empty() || matches!(report.result, RoundResult::Failed | RoundResult::Untested) {
+            *self = Self::default();
         }
         report
     }
+}
+
+fn is_harmless_miss(report: &RoundReport) -> bool {
+    report.etcd.as_ref().is_some_and(|etcd| etcd.outcome == Outcome::NotAffected { has_worked: true })
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::drill::client::Log;
 use crate::drill::etcd::Etcd;
-use crate::record::EtcdRound;
+use crate::record::MemberRoles;
 
 pub(super) struct Usage {
     /// When each member last sent data, according to the earlier logs.
@@ -55,7 +55,7 @@ impl Usage {
 
     /// The members that have sent data within `window`, or else those that the service is connected to. Those with a
     /// stream after `since` come first, and then the most recently used.
-    pub(super) fn members(&mut self, etcd: &Etcd, log: &Log, since: Duration, window: Duration) -> EtcdRound {
+    pub(super) fn members(&mut self, etcd: &Etcd, log: &Log, since: Duration, window: Duration) -> MemberRoles {
         self.remember(etcd, log);
         let sources = log.sockets.stream_sources(since);
         let mut watched: Vec<_> = sources.into_iter().filter_map(|source| etcd.name_at(source)).collect();
@@ -68,11 +68,11 @@ impl Usage {
         let members_in_use = if used.is_empty() { connected(etcd, log) } else { used };
         let mut idle_members = connected(etcd, log);
         idle_members.retain(|member| !members_in_use.contains(member));
-        EtcdRound {
+        MemberRoles {
             members_in_use,
             idle_members,
             watched_members: watched.into_iter().map(str::to_owned).collect(),
-            ..EtcdRound::default()
+            ..MemberRoles::default()
         }
     }
 }

@@ -1,189 +1,240 @@
-//! Waits for a steady cluster and a working service, and finds the members in use.
+//! Waits for a steady cluster and a working service, and finds how the service uses the members.
 
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::{BASELINE, Turn};
-use crate::drill::judge::{FailedCheck, Observed, WRITE_AND_WAIT};
+use super::baseline::BASELINE;
+use super::{Condition, State, Stop, Turn};
+use crate::drill::client::{Client, Log};
+use crate::drill::judge::etcd::{BeforeFailure, Counts, FailedCheck};
+use crate::drill::judge::{Observed, Pace};
 use crate::drill::spec::Victims;
-use crate::fault::time::text;
 use crate::inject::describe_contacts;
-use crate::record::{EtcdRound, RoundReport, RoundResult};
+use crate::record::MemberRoles;
+use crate::record::outcome::Outcome;
 
 /// More errors in one warm-up are damage from the previous round.
 const MAX_STRAY_ERRORS: u64 = 2;
 
-/// What a turn needs for its fault.
-pub(super) struct Ready {
-    pub(super) working_since: Duration,
-    pub(super) leader: String,
-    pub(super) used: EtcdRound,
-    /// The members that send the service no data.
-    pub(super) silent: Vec<String>,
-}
-
-pub(super) enum WarmUp {
-    Ready(Box<Ready>),
-    /// The turn cannot go on to its fault.
-    Ended(Box<RoundReport>),
-}
-
 impl Turn<'_, '_> {
-    pub(super) fn warm_up(&mut self) -> Result<WarmUp> {
+    /// Returns the time since which the service has worked.
+    pub(super) fn warm_up(&mut self) -> Result<Duration, Stop> {
         self.execution.phase("waiting for a steady cluster and a working service");
-        let Some(leader) = self.wait_for_steady_cluster()? else {
-            let reason = format!("the cluster did not become steady: {}", self.state.health.summary());
-            self.state.was_working = false;
-            return Ok(WarmUp::Ended(self.not_run(RoundResult::Untested, "etcd is not healthy", reason).into()));
-        };
-        self.execution.client.set_healthy_endpoints(self.state.etcd.endpoints_without(&[]));
-
-        let working_since = if self.state.was_working {
-            match self.confirm_service()? {
-                Ok(since) => since,
-                Err(damage) => return Ok(WarmUp::Ended(self.report_late_damage(&damage).into())),
-            }
-        } else if let Some(since) = self.revive_service()? {
-            since
-        } else {
-            let reason = format!("the service has not worked since {}", self.state.previous);
-            self.state.lost = Some(reason.clone());
-            return Ok(WarmUp::Ended(self.not_run(RoundResult::Untested, "the service is down", reason).into()));
-        };
-
-        let mut used = self.wait_for_members_in_use(working_since)?;
-        let mut silent = self.state.etcd.names();
-        silent.retain(|member| !used.members_in_use.contains(member));
-        // A connection that looks idle may carry a watch without events.
-        let with_watch = used.idle_members.extract_if(.., |member| self.state.watches.is_on(member));
-        used.members_in_use.extend(with_watch);
-        if used.members_in_use.is_empty() && self.plan.victims != Victims::All {
-            return Ok(WarmUp::Ended(self.report_no_use().into()));
+        if self.wait_for_steady_cluster()?.is_none() {
+            return Err(Outcome::Unhealthy(self.state.health.summary()).into());
         }
-        Ok(WarmUp::Ready(Ready { working_since, leader, used, silent }.into()))
+        self.execution.client.set_healthy_endpoints(self.state.etcd.endpoints_without(&[]));
+        if self.state.service == Condition::Sound {
+            return self.confirm_service();
+        }
+
+        self.execution.client.abandon_requests();
+        let working_since = self.revive_service()?;
+        self.state.forgive_always(self.execution.client);
+        self.state.service = Condition::Sound;
+        Ok(working_since)
     }
 
-    fn wait_for_steady_cluster(&mut self) -> Result<Option<String>> {
-        let health = self.state.health;
-        let disturbed = self.state.disturbed;
-        let timeout = self.execution.drill.limits.timeout;
+    /// Returns its leader.
+    pub(super) fn wait_for_steady_cluster(&mut self) -> Result<Option<String>> {
+        let State { health, disturbed, .. } = *self.state;
+        let deadline = self.execution.client.now() + self.execution.drill.limits.timeout;
         let mut leader = None;
         self.execution.wait(|_, now| {
             leader = health.steady_leader(disturbed);
-            leader.is_some() || now > timeout
+            leader.is_some() || now > deadline
         })?;
         Ok(leader)
     }
 
-    /// Returns the time since which a service has worked that passed the previous round, or else what has gone wrong.
-    fn confirm_service(&mut self) -> Result<Result<Duration, String>> {
-        let timeout = self.execution.client.now() + self.execution.drill.limits.for_recovery();
-        let streak = self.execution.wait_until_working(self.pace, Duration::ZERO, timeout, |_| false)?;
-        if let Some(damage) = self.late_damage(Duration::ZERO) {
-            return Ok(Err(damage));
-        }
+    fn confirm_service(&mut self) -> Result<Duration, Stop> {
+        let limits = self.execution.drill.limits;
+        let timeout = self.execution.client.now() + limits.for_recovery().max(limits.for_gaps());
+        let working_since = self.wait_until_working(Duration::ZERO, timeout)?;
+        self.require_no_late_damage(Duration::ZERO)?;
 
         let (_, errors) = self.execution.client.log().trace.counts();
-        Ok(match streak {
-            None => Err(format!("the service stopped working: {}", self.last_error())),
-            Some(_) if errors > MAX_STRAY_ERRORS => {
-                Err(format!("the service had {errors} errors: {}", self.last_error()))
-            }
-            Some(streak) => Ok(streak.first),
-        })
+        let damage = match working_since {
+            Some(since) if errors <= MAX_STRAY_ERRORS => return Ok(since),
+            Some(_) => format!("the service had {errors} errors: {}", self.last_error()),
+            None => format!("the service stopped working: {}", self.last_error()),
+        };
+        Err(Outcome::LateDamage { round: self.state.previous, damage }.into())
     }
 
-    /// Waits for a service that an earlier round has broken, and restarts it if it does not recover. Returns the time
-    /// since which it has worked.
-    fn revive_service(&mut self) -> Result<Option<Duration>> {
-        let limits = self.execution.drill.limits;
-        let mut working_since = self.wait_until_sound(limits.for_recovery())?;
-        if working_since.is_none() && self.execution.drill.command.is_some() {
+    /// Waits for a service that an earlier round has damaged, and restarts it once if it does not recover.
+    fn revive_service(&mut self) -> Result<Duration, Stop> {
+        let drill = self.execution.drill;
+        let limit = drill.limits.for_recovery();
+        if let Some(since) = self.wait_until_sound(limit)?
+            && self.wait_for_counts(limit)?
+        {
+            return Ok(since);
+        }
+
+        let was_restarted = drill.command.is_some();
+        if was_restarted {
             self.execution.phase("the service did not recover; restarting it");
             self.execution.client.end()?;
             self.state.usage.forget_before(&self.state.etcd.names(), Instant::now());
-            working_since = self.wait_until_sound(limits.timeout)?;
+            self.state.left.clear();
+            if let Some(since) = self.wait_until_sound(drill.limits.timeout)? {
+                if !self.wait_for_counts(limit)? {
+                    // The service has created them only at its first start.
+                    self.state.counts = None;
+                }
+                return Ok(since);
+            }
         }
-        self.state.forgive_always(self.execution.client);
-        self.state.was_working = working_since.is_some();
-        Ok(working_since)
+        Err(Outcome::ServiceDown { since: self.state.previous, was_restarted, error: self.last_error() }.into())
     }
 
-    /// Waits until the service works and passes `--always`. Returns when it began to work.
-    fn wait_until_sound(&mut self, timeout: Duration) -> Result<Option<Duration>> {
-        let start = self.execution.client.now();
-        let Some(streak) = self.execution.wait_until_working(self.pace, start, timeout, |_| false)? else {
+    /// Returns the start of the service's streak. The service may have become slower than it was without a fault.
+    fn wait_until_working(&mut self, since: Duration, timeout: Duration) -> Result<Option<Duration>, Stop> {
+        if self.execution.client.has_exited_for_good() {
             return Ok(None);
+        }
+        let limits = self.execution.drill.limits;
+        let pace = Pace { period: limits.for_gaps(), ..self.state.pace };
+        let gives_up = |log: &Log| {
+            log.trace.pauses.total() > limits.timeout || (!limits.allows_restart && exit(log, since).is_some())
         };
+        let streak = self.execution.wait_until_working(pace, since, timeout, gives_up)?;
 
-        let working_since = self.execution.client.log().start + streak.first;
+        let paused = self.execution.client.log().trace.pauses.total();
+        if paused > limits.timeout {
+            return Err(Outcome::Paused(paused).into());
+        }
+        Ok(streak.map(|streak| streak.first))
+    }
+
+    /// The same for a service that must also pass `--always`.
+    fn wait_until_sound(&mut self, timeout: Duration) -> Result<Option<Duration>, Stop> {
+        let start = self.execution.client.now();
+        let Some(since) = self.wait_until_working(start, timeout)? else { return Ok(None) };
+
+        let working_since = self.execution.client.log().start + since;
         let mut is_sound = true;
-        self.execution.wait_for_client(|client| {
+        self.execution.wait_for_client(|client: &Client| {
             let Some(always) = &client.always else { return true };
             let Some(run) = always.runs.last().filter(|run| run.start > working_since) else { return false };
             is_sound = run.failure.is_none();
             is_sound || client.now() > start + timeout
         })?;
-        Ok(is_sound.then_some(streak.first))
+        Ok(is_sound.then_some(since))
     }
 
-    /// A failure of `--always` since the previous round, or an exit after `since`.
-    pub(super) fn late_damage(&mut self, since: Duration) -> Option<String> {
-        if let Some(FailedCheck { option, message, .. }) = self.judge_always(None).failed {
-            return Some(format!("{option} failed: {message}"));
-        }
-        if self.execution.drill.limits.allows_restart {
-            return None;
-        }
-        let log = self.execution.client.log();
-        let exit = log.trace.since(since).iter().find(|event| matches!(event.observed, Observed::Exit(_)))?;
-        Some(format!("the service {}", exit.error()?))
+    /// Returns whether the service has all its watches and keys again.
+    fn wait_for_counts(&mut self, timeout: Duration) -> Result<bool> {
+        let State { census, counts: Some(expected), .. } = *self.state else { return Ok(true) };
+        let deadline = self.execution.client.now() + timeout;
+        let mut is_complete = self.execution.drill.limits.allows_offline;
+        self.execution.wait(|_, now| {
+            let found = census.lowest(Duration::ZERO).unwrap_or_default();
+            is_complete |= found.watches >= expected.watches && found.keys >= expected.keys;
+            is_complete || now > deadline
+        })?;
+        Ok(is_complete)
+    }
+
+    /// Reports a failure of `--always` since the previous round, or an exit after `since`.
+    pub(super) fn require_no_late_damage(&mut self, since: Duration) -> Result<(), Stop> {
+        let exit = exit(&self.execution.client.log(), since);
+        let damage = match (exit, self.judge_always(None).failed) {
+            (Some(exit), _) if !self.execution.drill.limits.allows_restart => format!("the service {exit}"),
+            (_, Some(FailedCheck { check, message, .. })) => format!("{} failed: {message}", check.option()),
+            _ => return Ok(()),
+        };
+        Err(Outcome::LateDamage { round: self.state.previous, damage }.into())
     }
 
     pub(super) fn last_error(&self) -> String {
         let client = &self.execution.client;
-        let in_trace = client.log().trace.last_error().map(|(_, message)| message.to_owned());
-        in_trace.or_else(|| client.last_request_error()).unwrap_or_else(|| "it had no steady successes".into())
+        let log = client.log();
+        let in_trace = log.trace.last_error().map(|(_, message)| message.to_owned());
+        let error = log.last_exit.clone().or(in_trace).or_else(|| client.last_request_error());
+        error.unwrap_or_else(|| "it had no steady successes".into())
     }
 
-    pub(super) fn report_late_damage(&mut self, damage: &str) -> RoundReport {
-        let previous = self.state.previous;
-        self.state.was_working = false;
-        let reason = format!("between {previous} and this round's fault, {damage}");
-        RoundReport {
-            hint: Some("the damage appeared late; to see it in the round that caused it, increase --settle".into()),
-            ..self.not_run(RoundResult::Failed, &format!("broke after {previous}"), reason)
-        }
+    /// Finds the members in use, and chooses the victims.
+    pub(super) fn survey(&mut self, working_since: Duration) -> Result<BeforeFailure, Stop> {
+        let etcd = self.state.etcd;
+        let mut roles = self.wait_for_members_in_use(working_since)?;
+        let mut unused = etcd.names();
+        unused.retain(|member| !roles.members_in_use.contains(member));
+        // A connection that looks idle may carry a watch without events.
+        roles.members_in_use.extend(roles.idle_members.extract_if(.., |member| self.state.has_watch_on(member)));
+
+        roles.members = match self.plan.victims {
+            Victims::All => etcd.names(),
+            _ if roles.members_in_use.is_empty() => {
+                let contacts = self.execution.client.log().sockets.other_contacts(Duration::ZERO);
+                let contacts = (!contacts.is_empty()).then(|| describe_contacts(&contacts));
+                return Err(Outcome::EtcdUnused { window: self.execution.drill.down, contacts }.into());
+            }
+            Victims::Leader => vec![self.state.health.leader().ok_or(Stop::Retry)?],
+            Victims::InUse => vec![self.state.turns.take(&roles.members_in_use)],
+        };
+        Ok(BeforeFailure {
+            failing: etcd.endpoints_of(&roles.members),
+            unused: etcd.endpoints_of(&unused),
+            avoided: self.state.left.keys().filter(|member| unused.contains(member)).cloned().collect(),
+            counts: self.expected_counts()?,
+            is_shared: !etcd.is_private(),
+            has_watch_on_victim: roles.members.iter().any(|member| self.state.has_watch_on(member)),
+            roles,
+        })
     }
 
     /// Waits until the service has used a member, and its watches have had the events that show them to be streams.
-    fn wait_for_members_in_use(&mut self, since: Duration) -> Result<EtcdRound> {
-        let streams = self.pace.streams;
+    fn wait_for_members_in_use(&mut self, since: Duration) -> Result<MemberRoles> {
         let window = self.execution.drill.down;
-        let etcd = self.state.etcd;
-        let usage = &mut self.state.usage;
-        let mut used = EtcdRound::default();
+        let State { etcd, usage, pace, .. } = &mut *self.state;
+        let mut roles = MemberRoles::default();
         self.execution.wait(|log, now| {
-            used = usage.members(etcd, log, since, window);
-            if used.members_in_use.is_empty() {
+            roles = usage.members(etcd, log, since, window);
+            if roles.members_in_use.is_empty() {
                 return usage.has_observed_for(window);
             }
-            log.sockets.count_streams(since) >= streams || now > since + BASELINE
+            log.sockets.count_streams(since) >= pace.streams || now > since + BASELINE
         })?;
-        Ok(used)
+        Ok(roles)
     }
 
-    fn report_no_use(&self) -> RoundReport {
-        let window = text(self.execution.drill.down);
-        let mut reason = format!("the service had no connection to any member for {window}");
-        let contacts = self.execution.client.log().sockets.other_contacts(Duration::ZERO);
-        if !contacts.is_empty() {
-            reason = format!("{reason}; {}", describe_contacts(&contacts));
+    /// The counts before the first fault. Later ones include other clients' or what faults have left behind, so they
+    /// show only that there must be at least one.
+    fn expected_counts(&mut self) -> Result<Counts, Stop> {
+        let recent = self.state.census.lowest(BASELINE);
+        if self.state.etcd.is_private() && self.state.counts.is_none() {
+            let first = self.state.counts.insert(recent.ok_or(Stop::Retry)?);
+            if first.keys.is_none() {
+                self.execution
+                    .context
+                    .record
+                    .note("cannot read etcd's leases, so drill does not count their keys".into());
+            }
         }
-        RoundReport {
-            hint: Some(WRITE_AND_WAIT.into()),
-            ..self.not_run(RoundResult::Untested, "the service does not use etcd", reason)
-        }
+        let first = self.state.counts.unwrap_or_default();
+        let recent = recent.unwrap_or_default();
+        Ok(Counts { watches: first.watches.max(recent.watches.min(1)), keys: first.keys.max(recent.keys.min(Some(1))) })
     }
+}
+
+impl State<'_> {
+    /// A member may still count a watch that has left it, because the fault has dropped the close.
+    fn has_watch_on(&self, member: &str) -> bool {
+        let left = self.left.get(member).copied();
+        let censuses = self.census.since(left.unwrap_or(self.disturbed));
+        let readings: Vec<_> = censuses.iter().filter_map(|(_, census)| census.of(member)).collect();
+        let is_exact = left.is_none() || self.etcd.is_private();
+        // A client that polls has no watch between two polls.
+        let mut recent = readings.iter().rev().take(2);
+        recent.any(|now| if is_exact { now.open > 0 } else { now.has_new_since(&readings[0]) })
+    }
+}
+
+fn exit(log: &Log, since: Duration) -> Option<String> {
+    let exit = log.trace.since(since).iter().find(|event| matches!(event.observed, Observed::Exit(_)))?;
+    exit.error().map(str::to_owned)
 }

@@ -11,7 +11,8 @@ use std::net::SocketAddr;
 
 use anyhow::{Context, Result};
 use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, SocketId, StateFlags};
-use netlink_packet_sock_diag::{AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SockDiagMessage};
+use netlink_packet_sock_diag::{AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SOCK_DESTROY, SockDiagMessage};
+use nix::errno::Errno;
 use nix::sys::socket::SockProtocol;
 use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST};
 
@@ -29,6 +30,9 @@ const LIST_TCP_SIZE: usize = 60;
 const LIST_TCP_EXTENSIONS: usize = 3;
 const LIST_TCP_STATES: usize = 52;
 
+/// Offset of `nlmsg_type` in a message.
+const MESSAGE_TYPE: usize = 4;
+
 /// A failed listing usually means that support is neither built in nor available as a module.
 const CANNOT_LIST: &str = "cannot list sockets (needs the kernel modules tcp_diag and udp_diag)";
 
@@ -39,6 +43,21 @@ const ANY_COOKIE: [u8; 8] = [0xff; 8];
 #[doc(hidden)] // For the fuzzer, which has no kernel to ask.
 pub fn read_datagram(datagram: &[u8]) -> Vec<Socket> {
     messages(datagram).filter_map(parse::socket).collect()
+}
+
+/// Aborts those of the TCP connections that are established, as `ss --kill` does.
+pub(crate) fn abort_connections(ns: &NetNs, connections: &[Ends]) -> Result<()> {
+    let diag = DiagSocket::open(ns)?;
+    for socket in diag.look_up(connections).into_iter().filter(Socket::is_established) {
+        // Without the cookie, the kernel would abort the listener if the connection has just ended.
+        let mut request = connection_request(&socket.ends(), socket.cookie.to_ne_bytes());
+        request[MESSAGE_TYPE..][..2].copy_from_slice(&SOCK_DESTROY.to_ne_bytes());
+        match diag.0.request(&request) {
+            Ok(_) | Err(Errno::ENOENT | Errno::ESTALE) => {}
+            Err(error) => return Err(error).context("cannot abort a connection (needs CONFIG_INET_DIAG_DESTROY)"),
+        }
+    }
+    Ok(())
 }
 
 /// A `sock_diag` socket in one namespace.
@@ -80,16 +99,8 @@ impl DiagSocket {
         wanted.iter().filter_map(|ends| self.look_up_one(ends)).collect()
     }
 
-    fn look_up_one(&self, (local, remote): &Ends) -> Option<Socket> {
-        let socket_id = SocketId {
-            source_port: local.port(),
-            destination_port: remote.port(),
-            source_address: local.ip(),
-            destination_address: remote.ip(),
-            interface_id: scope(local).max(scope(remote)),
-            cookie: ANY_COOKIE,
-        };
-        let answer = self.0.request(&encode(SockDiagMessage::InetRequest(request(IPPROTO_TCP, socket_id)), 0)).ok()?;
+    fn look_up_one(&self, ends: &Ends) -> Option<Socket> {
+        let answer = self.0.request(&connection_request(ends, ANY_COOKIE)).ok()?;
         // If there is no such connection, the kernel returns the listening socket instead.
         parse::socket(answer.first()?).filter(Socket::is_open)
     }
@@ -106,6 +117,18 @@ impl DiagSocket {
     fn list<T>(&self, request: &[u8], parse: impl Fn(&[u8]) -> Option<T>) -> Result<Vec<T>> {
         self.0.request_parsed(request, parse).context(CANNOT_LIST)
     }
+}
+
+fn connection_request((local, remote): &Ends, cookie: [u8; 8]) -> Vec<u8> {
+    let socket_id = SocketId {
+        source_port: local.port(),
+        destination_port: remote.port(),
+        source_address: local.ip(),
+        destination_address: remote.ip(),
+        interface_id: scope(local).max(scope(remote)),
+        cookie,
+    };
+    encode(SockDiagMessage::InetRequest(request(IPPROTO_TCP, socket_id)), 0)
 }
 
 fn scope(address: &SocketAddr) -> u32 {

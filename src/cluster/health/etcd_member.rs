@@ -1,0 +1,51 @@
+//! Sends requests other than a health check to one etcd member, from where its health checks come.
+
+use std::time::Duration;
+
+use anyhow::Result;
+
+use super::Observer;
+use crate::cluster::check::etcd::Client;
+use crate::cluster::check::etcd_usage::{Lease, Watches, count_watches, list_leases};
+use crate::cluster::check::{Endpoint, Evidence, QueryError, first_to_accept};
+use crate::cluster::{Cluster, Node};
+
+pub(crate) struct EtcdMember<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) node: &'a Node,
+    /// Without one, requests come from the member's own namespace.
+    pub(crate) observer: Option<&'a Observer>,
+    pub(crate) timeout: Duration,
+}
+
+impl EtcdMember<'_> {
+    pub(crate) fn watches(&self) -> Result<Watches> {
+        self.query(count_watches)
+    }
+
+    pub(crate) fn leases(&self) -> Result<Vec<Lease>> {
+        self.query(list_leases)
+    }
+
+    /// This member must be the leader.
+    pub(crate) fn move_leader_to(&self, successor: &Self) -> Result<()> {
+        let status = successor.query(|endpoint| Client::new(endpoint).status())?;
+        let id = u64::from_str_radix(&status.id, 16)?;
+        self.query(|endpoint| Client::new(endpoint).move_leader(id))
+    }
+
+    fn query<T: Send>(&self, send: impl FnOnce(&Endpoint) -> Result<T, QueryError> + Send) -> Result<T> {
+        let &Self { cluster, node, observer, timeout } = self;
+        let from = match observer {
+            Some(observer) => observer.open(cluster)?,
+            None => cluster.target(&node.name)?,
+        };
+        let access = cluster.access(&node.name)?;
+        let reply = from.ns.run(|| {
+            let address = first_to_accept(&node.client_addresses(), timeout)?;
+            let evidence = Evidence::Passive;
+            send(&Endpoint { name: &node.name, address, access: &access, timeout, server_ns: None, evidence })
+        })?;
+        Ok(reply?)
+    }
+}

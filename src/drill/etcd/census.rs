@@ -1,0 +1,57 @@
+//! Keeps reading etcd's own counts of watches and leases. A watch without events causes no traffic, so the service's
+//! sockets cannot show whether it has one.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use super::{Etcd, HealthLog};
+use crate::cleanup::cancel::CancelToken;
+use crate::drill::judge::etcd::{Census, Counts};
+use crate::linux::thread::{at_once, lock};
+
+const MIN_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(4);
+/// Metrics are costly for a slow member, so the pause after a reading is this many times as long as the reading.
+const PAUSE_FACTOR: u32 = 10;
+
+/// The readings, oldest first, each with the time of its start.
+#[derive(Default)]
+pub(in crate::drill) struct CensusLog(Mutex<Vec<(Instant, Census)>>);
+
+/// Fills the log until `stop` is cancelled.
+pub(in crate::drill) fn take_censuses(etcd: &Etcd, health: &HealthLog, log: &CensusLog, stop: &CancelToken) {
+    let names = etcd.names();
+    let mut pause = Duration::ZERO;
+    while stop.sleep(pause) {
+        let start = Instant::now();
+        let mut census = Census::default();
+        if etcd.is_private()
+            && let Some(leader) = health.leader()
+        {
+            census.leases = etcd.member(&leader).and_then(|member| member.leases()).ok();
+        }
+        let replies = at_once(names.iter().map(|name| || etcd.member(name)?.watches()).collect());
+        for (name, reply) in names.iter().zip(replies) {
+            census.watches.insert(name.clone(), reply.ok());
+        }
+
+        // Waiting for a failed member costs nothing.
+        let work = if census.has_all_members() { start.elapsed() } else { Duration::ZERO };
+        pause = (work * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE);
+        lock(&log.0).push((start, census));
+    }
+}
+
+impl CensusLog {
+    /// The readings from the last one before `start` on, with their times since `start`.
+    pub(in crate::drill) fn since(&self, start: Instant) -> Vec<(Duration, Census)> {
+        let log = lock(&self.0);
+        let first = log.partition_point(|(at, _)| *at < start).saturating_sub(1);
+        log[first..].iter().map(|(at, census)| (*at - start, census.clone())).collect()
+    }
+
+    /// The lowest counts in the last `window`. `None` unless all members have answered in it.
+    pub(in crate::drill) fn lowest(&self, window: Duration) -> Option<Counts> {
+        Counts::lowest(&self.since(Instant::now().checked_sub(window)?))
+    }
+}

@@ -1,0 +1,102 @@
+//! Tells from the service's traffic why it may have failed a round. No result depends on these guesses.
+
+use super::{Case, rules};
+use crate::drill::judge::overdue::describe;
+use crate::drill::judge::stalls::{Stall, Stalled};
+use crate::drill::judge::{Evidence, MARGIN};
+use crate::drill::spec::Effect;
+use crate::inject::Flow;
+use crate::record::outcome::{Breach, Cause, Outcome};
+
+/// The size of an HTTP/2 ping: plain, with TLS 1.3, and with TLS 1.2.
+const PING_BYTES: [u64; 3] = [17, 39, 46];
+
+pub(super) fn explain_disruption(case: Case, breach: Breach) -> Outcome {
+    let Evidence { fault, .. } = case.evidence;
+    let suspects = suspects(case);
+    let is_recurring = matches!(breach, Breach::LongWaits { .. } | Breach::LateError { keeps_returning: true, .. });
+    let late_failover = case.failover_time().filter(|after| *after + case.round.pace.stall() > case.limit());
+    let recent: Vec<_> = case.contacts(Flow::Sent, (fault.active + fault.ended()) / 2..fault.ended()).collect();
+    let uses_victim = recent.contains(&true) || case.kept_connections().next().is_some();
+    let has_tried_others = case.contacts(Flow::Sent, fault.active..fault.ended()).any(|is_victim| !is_victim);
+    let avoided = &case.round.before.avoided;
+
+    let cause = if case.round.effect == Effect::Isolated && uses_victim {
+        Cause::IgnoresLeader { uses_v2: uses_v2(case) }
+    } else if let Some(cause) = of_silent_connections(case, &suspects) {
+        cause
+    } else if is_recurring && uses_victim {
+        Cause::KeepsTrying
+    } else if !has_tried_others && !avoided.is_empty() {
+        Cause::NotReturned(avoided.clone())
+    } else if recent.is_empty() {
+        Cause::Silent
+    } else if !has_tried_others {
+        Cause::Pinned
+    } else if late_failover.is_some() || uses_victim {
+        Cause::Slow
+    } else {
+        Cause::NotCaughtUp
+    };
+    let has_connection = suspects.iter().any(|stall| stall.connection().is_some());
+    let stuck = if has_connection || breach == Breach::Stuck { describe(&suspects) } else { None };
+    Outcome::Disrupted { breach, limit: case.limit(), cause, late_failover, stuck }
+}
+
+pub(super) fn of_failed_recovery(case: Case) -> Cause {
+    let fault = case.evidence.fault;
+    let middle = (fault.ended() + fault.end) / 2;
+    if let Some(cause) = of_silent_connections(case, &rules::stuck_after_heal(case)) {
+        cause
+    } else if case
+        .contacts(Flow::Sent, middle..fault.end)
+        .chain(case.contacts(Flow::Received, middle..fault.end))
+        .count()
+        == 0
+    {
+        Cause::Silent
+    } else if rules::first_data_after_heal(case).is_some_and(|at| at < middle) {
+        Cause::NotCaughtUp
+    } else {
+        Cause::Slow
+    }
+}
+
+fn of_silent_connections(case: Case, stalls: &[Stall]) -> Option<Cause> {
+    let mut cause = None;
+    for stall in stalls {
+        let Some(connection) = stall.connection() else { continue };
+        let writes = connection.transfers(case.round.fault.active + MARGIN, stall.until);
+        if writes.iter().any(|transfer| PING_BYTES.contains(&transfer.bytes_written)) {
+            return Some(Cause::SlowKeepalive);
+        }
+        if stall.is_open {
+            cause = Some(Cause::NoTimeout { uses_v2: uses_v2(case) });
+        }
+    }
+    cause
+}
+
+fn uses_v2(Case { round, .. }: Case) -> bool {
+    let mut members = round.seen.censuses.iter().flat_map(|(_, census)| census.watches.values().flatten());
+    members.any(|member| member.has_v2_client)
+}
+
+/// What was stuck, followed by the connections in use that have then been silent for half of the limit. One of those
+/// may explain a failure, even if it carries both a watch and requests and so shows no stall.
+pub(super) fn suspects(case: Case<'_>) -> Vec<Stall<'_>> {
+    let Evidence { sockets, fault, .. } = case.evidence;
+    let mut stalls = rules::stuck(case);
+    for connection in &sockets.connections {
+        let last_receipt = connection.receipts.iter().rfind(|at| **at < fault.ended());
+        let last_use = last_receipt.copied().unwrap_or(connection.first_seen);
+        let from = last_use.max(fault.injected);
+        let was_connected = connection.last.tcp.written > 0;
+        let until = if was_connected { connection.last_established } else { connection.last_seen }.min(fault.ended());
+        if last_use > fault.working_since && until > from + case.limit() / 2 {
+            let is_open = until + MARGIN >= fault.ended();
+            stalls.push(Stall { subject: Stalled::Connection(connection), from, until, is_open });
+        }
+    }
+    stalls
+}

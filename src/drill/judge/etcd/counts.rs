@@ -1,0 +1,144 @@
+//! What etcd's own counts show. A request can succeed although one worker has lost its watch, or the service its
+//! registration. A member that gives no answer counts as having none, so missing evidence never passes a round.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::Recording;
+use crate::cluster::{Lease, Watches};
+use crate::drill::spec::Demand;
+use crate::record::outcome::{Outcome, Shortage};
+
+/// drill does not wait for a longer lease to be renewed or to end.
+const MAX_TTL: Duration = Duration::from_secs(60);
+/// A new leader renews every lease and adds its election timeout, so an earlier renewal may not be the service's.
+const LEADERS_RENEWAL: Duration = Duration::from_secs(1);
+
+/// One reading. `None` stands for no answer.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(in crate::drill) struct Census {
+    pub(in crate::drill) watches: BTreeMap<String, Option<Watches>>,
+    /// Read only in the private lab.
+    pub(in crate::drill) leases: Option<Vec<Lease>>,
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(in crate::drill) struct Counts {
+    pub(in crate::drill) watches: u64,
+    /// The keys with a lease. `None` if they could not be read.
+    pub(in crate::drill) keys: Option<u64>,
+}
+
+impl Census {
+    pub(in crate::drill) fn has_all_members(&self) -> bool {
+        self.watches.values().all(Option::is_some)
+    }
+
+    pub(in crate::drill) fn of(&self, member: &str) -> Option<Watches> {
+        *self.watches.get(member)?
+    }
+
+    fn watches_without(&self, excluded: &[String]) -> u64 {
+        let others = self.watches.iter().filter(|(member, _)| !excluded.contains(member));
+        others.map(|(_, watches)| watches.unwrap_or_default().open).sum()
+    }
+
+    fn keys(&self) -> Option<u64> {
+        Some(self.leases.as_ref()?.iter().map(|lease| lease.keys).sum())
+    }
+
+    fn short_leases(&self) -> impl Iterator<Item = &Lease> {
+        self.leases.iter().flatten().filter(|lease| lease.ttl <= MAX_TTL)
+    }
+}
+
+impl Counts {
+    /// `None` unless all members have answered at least once.
+    pub(in crate::drill) fn lowest(censuses: &[(Duration, Census)]) -> Option<Self> {
+        let complete = censuses.iter().filter(|(_, census)| census.has_all_members());
+        Some(Self {
+            watches: complete.map(|(_, census)| census.watches_without(&[])).min()?,
+            keys: censuses.iter().filter_map(|(_, census)| census.keys()).min(),
+        })
+    }
+}
+
+/// Whether each lease has been renewed by its owner after `since`, or has ended.
+pub(in crate::drill) fn are_leases_renewed(censuses: &[(Duration, Census)], since: Duration, now: Duration) -> bool {
+    let Some((at, census)) = censuses.iter().rfind(|(_, census)| census.leases.is_some()) else { return true };
+    now > since + MAX_TTL * 2 || census.short_leases().all(|lease| *at > since + LEADERS_RENEWAL + lease.age)
+}
+
+pub(super) fn missing(round: &Recording) -> Option<Outcome> {
+    let limit = if round.demand == Demand::Recovery { round.limits.for_recovery() } else { round.limits.for_gaps() };
+    let leases = round.seen.censuses.iter().flat_map(|(_, census)| census.short_leases());
+    let ttl = leases.map(|lease| lease.ttl).max().unwrap_or_default();
+
+    let expected = round.before.counts;
+    if let Some(shortage) = shortage(&watches(round), expected.watches, limit) {
+        return Some(Outcome::WatchesMissing(Some(shortage)));
+    }
+    shortage(&keys(round), expected.keys?, limit + ttl).map(Outcome::KeysMissing)
+}
+
+/// Whether a count is too low but has time left, or a lease may be about to end.
+pub(super) fn are_undecided(round: &Recording) -> bool {
+    let expected = round.before.counts;
+    let is_short = |series: Vec<(Duration, u64)>, expected| series.last().map_or(0, |(_, count)| *count) < expected;
+    let since = round.working_time().start.max(round.confirmed.clone().unwrap_or_default());
+    let is_complete = !is_short(watches(round), expected.watches)
+        && !is_short(keys(round), expected.keys.unwrap_or_default())
+        && are_leases_renewed(&round.seen.censuses, since, round.fault.end);
+    !is_complete && !round.limits.allows_offline && missing(round).is_none()
+}
+
+pub(super) fn has_lost_keys(round: &Recording) -> bool {
+    let mut counts = round.seen.censuses.iter().filter_map(|(_, census)| census.keys());
+    counts.any(|count| Some(count) < round.before.counts.keys)
+}
+
+/// Whether a member that the service may use has a watch that it did not have before.
+pub(super) fn has_new_watch(round: &Recording) -> bool {
+    let fault = &round.fault;
+    // An earlier reading may have missed a poll that began just before an outage.
+    let since = if round.demand == Demand::Recovery { (fault.active + fault.ended()) / 2 } else { fault.requested };
+    let earlier = round.seen.censuses.iter().rev().filter(|(at, _)| *at < since);
+    for (at, census) in round.seen.censuses.iter().filter(|(at, _)| round.working_time().contains(at)) {
+        for member in census.watches.keys().filter(|member| !unusable_members(round, *at).contains(member)) {
+            let before = earlier.clone().find_map(|(_, census)| census.of(member));
+            if census.of(member).zip(before).is_some_and(|(now, before)| now.has_new_since(&before)) {
+                return true;
+            }
+        }
+    }
+    false
+}
+
+fn unusable_members(round: &Recording, at: Duration) -> &[String] {
+    if round.demand == Demand::Failover && at < round.fault.ended() { &round.before.roles.members } else { &[] }
+}
+
+fn judged_censuses(round: &Recording) -> impl Iterator<Item = &(Duration, Census)> {
+    round.seen.censuses.iter().filter(|(at, _)| *at > round.working_time().start)
+}
+
+fn watches(round: &Recording) -> Vec<(Duration, u64)> {
+    judged_censuses(round).map(|(at, census)| (*at, census.watches_without(unusable_members(round, *at)))).collect()
+}
+
+fn keys(round: &Recording) -> Vec<(Duration, u64)> {
+    judged_censuses(round).map(|(at, census)| (*at, census.keys().unwrap_or_default())).collect()
+}
+
+/// The first count that has been below `expected` for longer than `allowed`.
+fn shortage(series: &[(Duration, u64)], expected: u64, allowed: Duration) -> Option<Shortage> {
+    for run in series.split(|(_, count)| *count >= expected) {
+        let Some(&(from, _)) = run.first() else { continue };
+        if let Some(&(until, found)) = run.iter().find(|(at, _)| *at > from + allowed) {
+            return Some(Shortage { found, expected, length: until.saturating_sub(from) });
+        }
+    }
+    None
+}

@@ -1,0 +1,143 @@
+//! Starts the service and its checks, and observes them without a fault.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow, bail};
+
+use super::{MAX_ATTEMPTS, State};
+use crate::drill::client::{Check, Client, Messages, Overlap};
+use crate::drill::context::RoundContext;
+use crate::drill::etcd::Etcd;
+use crate::drill::round::{Execution, Shared};
+use crate::drill::spec::{Drill, Round};
+use crate::error;
+use crate::fault::ProgramScope;
+use crate::id::ProcessId;
+use crate::linux::process::table::ProcessTable;
+use crate::linux::process::{Stat, cgroup};
+use crate::record::outcome::CheckKind;
+use crate::record::{EtcdRound, RoundReport};
+
+/// For how long the round without a fault observes the working service.
+pub(super) const BASELINE: Duration = Duration::from_secs(5);
+
+pub(super) fn start_client(round: &Round, context: &RoundContext, shared: &Shared, etcd: &Etcd) -> Result<Client> {
+    let drill = round.drill;
+    let observer = round.observe(context, round.plan_example(context, shared)?)?;
+    let mut client = Client::new(context, drill, drill.judge, observer)?;
+    client.log().messages = Some(Messages::default());
+
+    let limit = drill.limits.notice.unwrap_or(drill.down);
+    if let Some(requests) = &mut client.requests {
+        requests.overlap = Overlap::StopAfter(limit);
+    }
+    if let Some(checks) = &drill.etcd {
+        client.always = checks.always.as_ref().map(|command| Check::new(CheckKind::Always, command, limit));
+        client.when_alone = checks.when_alone.as_ref().map(|command| Check::new(CheckKind::WhenAlone, command, limit));
+    }
+
+    let endpoints = Vec::from_iter(etcd.endpoints_of(&etcd.names()));
+    if drill.request.scope.is_none() && !client.include_targets(&endpoints)? {
+        let text = "the target shares its network with playdead or a member; name the service with --scope pid:PID";
+        bail!(error::Usage(text.into()));
+    }
+    client.main_process = oldest(&running_processes(context, drill)?);
+    Ok(client)
+}
+
+/// The processes of a service that drill has not started.
+fn running_processes(context: &RoundContext, drill: &Drill) -> Result<Vec<ProcessId>> {
+    match (&drill.request.scope, drill.selectors.first()) {
+        (Some(ProgramScope::Pid(pid)), _) => Ok(vec![*pid]),
+        (Some(ProgramScope::Unit(unit)), _) => cgroup::processes_of(unit),
+        (None, Some(target)) => {
+            let namespace = target.open(&context.setup.executor.cluster)?.ns.id()?;
+            Ok(ProcessTable::default().in_netns(namespace))
+        }
+        (Some(ProgramScope::Command(_)), _) | (None, None) => Ok(Vec::new()),
+    }
+}
+
+fn oldest(pids: &[ProcessId]) -> Option<(ProcessId, Stat)> {
+    pids.iter().filter_map(|pid| Some((*pid, Stat::of(*pid)?))).min_by_key(|(pid, stat)| (stat.started, *pid))
+}
+
+impl State<'_> {
+    /// Leaves the runs of `--always` so far unjudged.
+    pub(super) fn forgive_always(&mut self, client: &Client) {
+        self.judged_runs = client.always.as_ref().map_or(0, |always| always.runs.len());
+    }
+
+    pub(super) fn without_fault(&mut self, mut execution: Execution) -> Result<RoundReport> {
+        let report = self.observe(&mut execution);
+        let trace = execution.client.log().trace.clone();
+        execution.record(&trace);
+        if execution.context.record.is_saved() || execution.context.cancel.is_cancelled() {
+            return report;
+        }
+        report.map_err(|error| anyhow!("{error:#}; --out DIR saves all output"))
+    }
+
+    fn observe(&mut self, execution: &mut Execution) -> Result<RoundReport> {
+        execution.phase(if execution.drill.command.is_some() { "starting the service" } else { "sending requests" });
+        let length = BASELINE.min(execution.drill.down);
+        let mut attempt = 1;
+        let (baseline, report) = loop {
+            match execution.without_fault(length) {
+                Err(_) if attempt < MAX_ATTEMPTS && execution.has_stray_error() => attempt += 1,
+                result => break result?,
+            }
+            execution.phase("the service had an error; starting the round again");
+            execution.client.start_new_log()?;
+        };
+        execution.client.log().accepts_redirects = baseline.has_redirects;
+        execution.client.log().judge = Some(baseline.judge);
+        self.pace = baseline.pace;
+        execution.start_always()?;
+        self.forgive_always(execution.client);
+
+        let log = execution.client.log();
+        let since = log.sockets.last_sample().saturating_sub(length);
+        self.usage.forget_before(&self.etcd.names(), log.start + since);
+        let roles = self.usage.members(self.etcd, &log, since, length);
+        self.usage.assume_connections_are_used(self.etcd, &log);
+        Ok(RoundReport { etcd: Some(EtcdRound { roles, ..EtcdRound::default() }), ..report })
+    }
+}
+
+impl Execution<'_> {
+    /// Whether the service is still running and has had errors as well as successes.
+    fn has_stray_error(&self) -> bool {
+        let log = self.client.log();
+        let (successes, errors) = log.trace.counts();
+        successes > errors && errors > 0 && log.last_exit.is_none() && !self.context.cancel.is_cancelled()
+    }
+
+    /// Starts `--always`, and waits for its first success.
+    fn start_always(&mut self) -> Result<()> {
+        let start = Instant::now();
+        let Some(always) = &mut self.client.always else { return Ok(()) };
+        always.start_at(start);
+
+        let timeout = self.drill.limits.timeout;
+        let last_run = |client: &Client| Some(client.always.as_ref()?.runs.last()?.failure.clone());
+        self.wait_for_client(|client| {
+            last_run(client).is_some_and(|failure| failure.is_none() || start.elapsed() > timeout)
+        })?;
+        match last_run(self.client).flatten() {
+            Some(failure) => bail!("--always fails without a fault: {failure}"),
+            None => Ok(()),
+        }
+    }
+
+    /// Like [`wait`](Self::wait), for a condition on more than the log.
+    pub(super) fn wait_for_client(&mut self, mut is_over: impl FnMut(&Client) -> bool) -> Result<()> {
+        loop {
+            self.catch_up()?;
+            if is_over(self.client) {
+                return Ok(());
+            }
+            self.sleep_until_next_poll()?;
+        }
+    }
+}

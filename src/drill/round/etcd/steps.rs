@@ -1,0 +1,186 @@
+//! Executes the steps of a round on its victims.
+//!
+//! A remote host or a node's command can take seconds, so each step runs on its own thread while drill keeps observing.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+
+use super::{Stop, Turn};
+use crate::cleanup::verb::Verb;
+use crate::drill::context::RoundContext;
+use crate::drill::judge::etcd::are_leases_renewed;
+use crate::drill::round::Execution;
+use crate::drill::spec::{Round, Step};
+use crate::fault::{FaultRequest, FlapSchedule, Kind, Lifetime, PartitionRequest, PeerSpec};
+use crate::inject::{Sockets, apply_flap};
+use crate::linux::snapshot::Snapshot;
+use crate::linux::thread::start_in;
+use crate::ops::{Injection, Prepared, Subject, TargetSelector};
+use crate::record::outcome::Outcome;
+use crate::recorded_run::apply_to_nodes;
+
+/// The cycle does not divide 5 s or 10 s. A service with such a period could otherwise use etcd only between the faults.
+const FLAP: FlapSchedule = FlapSchedule {
+    down: Duration::from_secs(2),
+    up: Duration::from_secs(2),
+    jitter: 0,
+    seed: 0,
+    cycles: None,
+    total: None,
+};
+
+impl Execution<'_> {
+    fn while_polling<T: Send>(&mut self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        thread::scope(|scope| {
+            let worker = start_in(scope, work)?;
+            let polled = self.wait(|_, _| worker.is_finished());
+            let result = worker.join().ok().context("a thread panicked")?;
+            polled.and(result)
+        })
+    }
+}
+
+impl Turn<'_, '_> {
+    /// Does the slow part of a step ahead of its time. `None` if the step needs no rules.
+    pub(super) fn prepare(&mut self, step: Step, victims: &[String]) -> Result<Option<Prepared>, Stop> {
+        if step == Step::Unplug && self.shares_host_with_service(victims)? {
+            return Err(Outcome::LeaderIsLocal(victims.join(", ")).into());
+        }
+        let Some(subject) = self.subject(step, victims) else { return Ok(None) };
+        let mut injection = Injection { subject, flap: None };
+        if let (Step::Flap(_), Subject::Fault { request, .. }) = (step, &mut injection.subject) {
+            injection.flap = Some(apply_flap(FLAP, &mut request.lifetime)?);
+        }
+
+        let &RoundContext { setup, cancel, .. } = self.execution.context;
+        let is_on_users_members = self.plan.effect().is_real() && !self.state.etcd.is_private();
+        match self.execution.while_polling(|| setup.prepare_injection(&injection, false, &mut Sockets::default())) {
+            // For example, the login to a member may fail, or the fault would cut it.
+            Err(error) if is_on_users_members && !cancel.is_cancelled() => {
+                Err(Outcome::Unavailable(format!("{error:#}")).into())
+            }
+            prepared => Ok(Some(prepared?)),
+        }
+    }
+
+    /// Returns when the step took effect.
+    pub(super) fn execute(&mut self, step: Step, victims: &[String], rules: Option<Prepared>) -> Result<Duration> {
+        let context = self.execution.context;
+        let title = self.plan.name;
+        self.execution.client.sample()?;
+        let mut time = Instant::now();
+        match step {
+            Step::Fault(_) | Step::Flap(_) | Step::Isolate | Step::Unplug => {
+                let rules = rules.context("internal error: the step was not prepared")?;
+                time = self.execution.while_polling(|| context.faults.commit(&context.step, title, rules))?;
+            }
+            Step::Heal => self.execution.while_polling(|| context.faults.heal(|_| true))?,
+            Step::Node(verb) => self.apply(verb, victims)?,
+            Step::MoveLeader => self.move_leader_off(victims)?,
+            Step::AwaitQuorum => time = self.await_quorum()?,
+        }
+        Ok(time - self.execution.client.log().start)
+    }
+
+    fn subject(&self, step: Step, victims: &[String]) -> Option<Subject> {
+        let drill = self.execution.drill;
+        let subject = match step {
+            Step::Fault(kind) | Step::Flap(kind) => {
+                let example = Round { kind: Some(kind), ..*self.execution.round }.faults().pop()?;
+                let request = FaultRequest { peers: self.state.etcd.peers_of(victims).into(), ..example };
+                Subject::Fault { request, selectors: drill.selectors.clone(), seed: 0 }
+            }
+            Step::Isolate => {
+                let mut others = self.state.etcd.names();
+                others.retain(|member| !victims.contains(member));
+                let groups = PartitionRequest::of_groups(vec![victims.to_vec(), others]);
+                let overrides = drill.request.overrides();
+                Subject::Partition(PartitionRequest { name: drill.request.name.clone(), overrides, ..groups })
+            }
+            Step::Unplug => {
+                let peers = victims.iter().map(|member| PeerSpec::named(member, None)).collect();
+                let request = FaultRequest {
+                    name: drill.request.name.clone(),
+                    except: drill.request.except.clone(),
+                    allow_lockout: drill.request.allow_lockout,
+                    allow_host_network: drill.request.allow_host_network,
+                    lifetime: Lifetime::Held,
+                    ..FaultRequest::new(Kind::DeadHost, peers)
+                };
+                Subject::Fault {
+                    request,
+                    selectors: victims.iter().cloned().map(TargetSelector::Node).collect(),
+                    seed: 0,
+                }
+            }
+            Step::Heal | Step::Node(_) | Step::MoveLeader | Step::AwaitQuorum => return None,
+        };
+        Some(subject)
+    }
+
+    /// If all members are on the service's host, a dead member is only its process.
+    fn shares_host_with_service(&self, victims: &[String]) -> Result<bool> {
+        let Some(target) = self.execution.drill.selectors.first() else { return Ok(false) };
+        let target = target.open(&self.execution.context.setup.executor.cluster)?;
+        let own = Snapshot::of(&target.ns).ips()?;
+        let is_here = |member: &String| {
+            let endpoints = self.state.etcd.endpoints_of(std::slice::from_ref(member));
+            endpoints.iter().any(|endpoint| endpoint.ip().is_loopback() || own.contains(&endpoint.ip()))
+        };
+        Ok(victims.iter().any(is_here) && !self.state.etcd.names().iter().all(is_here))
+    }
+
+    fn apply(&mut self, verb: Verb, victims: &[String]) -> Result<()> {
+        let &RoundContext { guard, record, cancel, .. } = self.execution.context;
+        let etcd = self.state.etcd;
+        if !etcd.is_private()
+            && let Some(undo) = verb.undone_by()
+        {
+            for action in etcd.actions(undo, victims)? {
+                guard.add(action)?;
+            }
+        }
+        let actions = etcd.actions(verb, victims)?;
+        self.execution.while_polling(|| apply_to_nodes(verb, victims, &actions, guard, record, cancel))
+    }
+
+    /// The new leader renews every lease as well, so this waits until the service has renewed its own.
+    fn move_leader_off(&mut self, victims: &[String]) -> Result<()> {
+        let etcd = self.state.etcd;
+        let Some(leader) = self.wait_for_steady_cluster()?.filter(|leader| victims.contains(leader)) else {
+            return Ok(());
+        };
+        let others = etcd.names().into_iter().filter(|member| !victims.contains(member));
+        let successor =
+            others.min_by_key(|member| self.state.turns.pending.contains(member)).context("no other member")?;
+
+        self.execution.phase(&format!("moving the leadership from {leader} to {successor}"));
+        if let Err(error) =
+            self.execution.while_polling(|| etcd.member(&leader)?.move_leader_to(&etcd.member(&successor)?))
+        {
+            // The turn notices if the victim still leads.
+            self.execution.context.record.note(format!("cannot move the leadership off {leader}: {error:#}"));
+        }
+        self.state.disturbed = Instant::now();
+
+        let moved = self.execution.client.now();
+        let census = self.state.census;
+        self.execution.wait(|log, now| are_leases_renewed(&census.since(log.start), moved, now))?;
+        self.wait_for_steady_cluster().map(drop)
+    }
+
+    fn await_quorum(&mut self) -> Result<Instant> {
+        let start = Instant::now();
+        let health = self.state.health;
+        let timeout = self.execution.drill.limits.timeout;
+        self.execution.wait(|_, _| health.quorum_found(start).is_some() || start.elapsed() > timeout)?;
+        let found = health
+            .quorum_found(start)
+            .with_context(|| format!("etcd has no quorum after its restart: {}", health.summary()))?;
+        let returned = found - self.execution.client.log().start;
+        self.execution.marks.push((returned, "quorum"));
+        Ok(found)
+    }
+}

@@ -1,0 +1,222 @@
+//! How a round of `drill --etcd` has ended. Programs read its code, which must not change. `wording` has the prose.
+
+mod wording;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::RoundResult::{self, Failed, Passed, Skipped, Untested};
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) enum Outcome {
+    /// The round without a fault.
+    #[default]
+    Worked,
+    FailedOver(Duration),
+    /// With its longest gap.
+    KeptWorking(Duration),
+    WorkedOffline,
+    Recovered(Duration),
+
+    Exited {
+        when: Moment,
+        exit: String,
+    },
+    CheckFailed {
+        when: Moment,
+        check: CheckKind,
+        message: String,
+        has_lost_keys: bool,
+    },
+    /// The service has broken a rule under the failure. `stuck` describes what was waiting.
+    Disrupted {
+        breach: Breach,
+        limit: Duration,
+        cause: Cause,
+        late_failover: Option<Duration>,
+        stuck: Option<String>,
+    },
+    NotRecovered {
+        lapse: Lapse,
+        limit: Duration,
+        cause: Cause,
+    },
+    /// The service broke between an earlier round and this round's failure.
+    LateDamage {
+        round: &'static str,
+        damage: String,
+    },
+
+    /// The fault ended early or lost the service, or the service's output may have been misread.
+    Inconclusive {
+        reasons: Vec<String>,
+        hint: Option<String>,
+    },
+    /// With what the health checks have found instead.
+    NotConfirmed(String),
+    UnknownAddress(SocketAddr),
+    NotAffected {
+        has_worked: bool,
+    },
+    /// The same for a working service, if another member's turn tests the round.
+    NotUsed,
+    Cached(CacheSign),
+    /// `None` on a cluster whose counts include other clients.
+    WatchesMissing(Option<Shortage>),
+    KeysMissing(Shortage),
+    CheckNotRun(CheckKind),
+    /// For how long drill itself was paused.
+    Paused(Duration),
+
+    // These rounds have not reached their failure.
+    Unavailable(String),
+    LeaderIsLocal(String),
+    Unhealthy(String),
+    Unsteady {
+        last_error: String,
+    },
+    EtcdUnused {
+        window: Duration,
+        contacts: Option<String>,
+    },
+    ServiceDown {
+        since: &'static str,
+        was_restarted: bool,
+        error: String,
+    },
+    /// An earlier round has ended with `ServiceDown`.
+    NotRun,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum CheckKind {
+    #[serde(rename = "--always")]
+    Always,
+    #[serde(rename = "--when-alone")]
+    WhenAlone,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum Moment {
+    IntoFailure(Duration),
+    AfterHeal(Duration),
+}
+
+/// Times count from the start of the failure.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Breach {
+    Gap(Duration),
+    LateError { after: Duration, message: String, keeps_returning: bool },
+    LongWaits { count: usize, threshold: Duration, last_end: Duration },
+    Stuck,
+}
+
+/// What was wrong after the heal.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Lapse {
+    NotWorking { after: Duration, last_error: Option<String> },
+    Gap { length: Duration, limit: Duration },
+    NoData,
+    Stuck(String),
+}
+
+/// What the service's traffic suggests about a failed round. It selects the hint, and never the result.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Cause {
+    /// It kept using a member that answers but has no quorum.
+    IgnoresLeader { uses_v2: bool },
+    /// It kept a silent connection, and sent no ping on it.
+    NoTimeout { uses_v2: bool },
+    /// It sent an HTTP/2 ping on a silent connection, but did not give it up in time.
+    SlowKeepalive,
+    /// It uses other members, but keeps trying the failed one.
+    KeepsTrying,
+    /// It contacts no member at all.
+    Silent,
+    /// It tried no other member, although it used these until they failed in earlier rounds.
+    NotReturned(Vec<String>),
+    /// It tried no other member.
+    Pinned,
+    /// It tried other members, or tried to reconnect, but too late.
+    Slow,
+    /// It got data from etcd after the heal, and still did not work.
+    NotCaughtUp,
+}
+
+/// Why the successes under a failure may have come from a cache.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum CacheSign {
+    /// The longest time without data from a healthy member.
+    NoData(Duration),
+    NotMoved,
+    /// The name of a process that got no such data.
+    LeftBehind(String),
+}
+
+/// One of etcd's counts has stayed below its value without a fault.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct Shortage {
+    pub(crate) found: u64,
+    pub(crate) expected: u64,
+    pub(crate) length: Duration,
+}
+
+impl CheckKind {
+    pub(crate) fn option(self) -> &'static str {
+        match self {
+            Self::Always => "--always",
+            Self::WhenAlone => "--when-alone",
+        }
+    }
+}
+
+impl Outcome {
+    pub(crate) fn result(&self) -> RoundResult {
+        self.result_and_code().0
+    }
+
+    pub(crate) fn code(&self) -> &'static str {
+        self.result_and_code().1
+    }
+
+    fn result_and_code(&self) -> (RoundResult, &'static str) {
+        match self {
+            Self::Worked | Self::FailedOver(_) | Self::KeptWorking(_) | Self::WorkedOffline | Self::Recovered(_) => {
+                (Passed, "ok")
+            }
+            Self::NotUsed => (Skipped, "not-used"),
+            Self::Exited { .. } => (Failed, "exited"),
+            Self::CheckFailed { .. } => (Failed, "check-failed"),
+            Self::Disrupted { breach: Breach::Gap(_), .. } => (Failed, "gap"),
+            Self::Disrupted { breach: Breach::LateError { .. }, .. } => (Failed, "late-error"),
+            Self::Disrupted { breach: Breach::LongWaits { .. }, .. } => (Failed, "long-waits"),
+            Self::Disrupted { breach: Breach::Stuck, .. } => (Failed, "stuck"),
+            Self::NotRecovered { .. } => (Failed, "not-recovered"),
+            Self::LateDamage { .. } => (Failed, "late-damage"),
+            Self::Inconclusive { .. } => (Untested, "inconclusive"),
+            Self::NotConfirmed(_) => (Untested, "not-confirmed"),
+            Self::UnknownAddress(_) => (Untested, "unknown-address"),
+            Self::NotAffected { .. } => (Untested, "not-affected"),
+            Self::Cached(_) => (Untested, "cached"),
+            Self::WatchesMissing(_) => (Untested, "watches-missing"),
+            Self::KeysMissing(_) => (Untested, "keys-missing"),
+            Self::CheckNotRun(_) => (Untested, "check-not-run"),
+            Self::Paused(_) => (Untested, "paused"),
+            Self::Unavailable(_) => (Untested, "unavailable"),
+            Self::LeaderIsLocal(_) => (Untested, "leader-is-local"),
+            Self::Unhealthy(_) => (Untested, "etcd-unhealthy"),
+            Self::Unsteady { .. } => (Untested, "unsteady"),
+            Self::EtcdUnused { .. } => (Untested, "etcd-unused"),
+            Self::ServiceDown { .. } => (Untested, "service-down"),
+            Self::NotRun => (Untested, "not-run"),
+        }
+    }
+}
+
+impl Serialize for Outcome {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.code())
+    }
+}

@@ -1,0 +1,244 @@
+//! The prose of an outcome. Only people may depend on it, but the number of reasons is part of the released JSON.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::{Breach, CacheSign, Cause, CheckKind, Lapse, Moment, Outcome, Shortage};
+use crate::fault::time::text;
+
+const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits until the service shows it";
+const OWN_CLOCK: &str = "time the lease locally; if it cannot be renewed, release its locks before it expires, and \
+                         acquire them again after reconnecting";
+
+pub(in crate::record) struct Wording {
+    /// A few words for the table.
+    pub(in crate::record) summary: String,
+    pub(in crate::record) reasons: Vec<String>,
+    pub(in crate::record) hint: Option<String>,
+}
+
+fn summary(text: impl Into<String>) -> Wording {
+    Wording { summary: text.into(), reasons: Vec::new(), hint: None }
+}
+
+impl Wording {
+    fn reason(mut self, text: impl Into<String>) -> Self {
+        self.reasons.push(text.into());
+        self
+    }
+
+    fn hint(self, text: impl Into<String>) -> Self {
+        Self { hint: Some(text.into()), ..self }
+    }
+}
+
+impl Outcome {
+    pub(in crate::record) fn wording(&self, victims: &str) -> Wording {
+        match self {
+            Self::Worked => summary(""),
+            Self::FailedOver(after) => summary(format!("failover after {}", seconds(*after))),
+            Self::KeptWorking(gap) => summary(format!("longest gap {}", seconds(*gap))),
+            Self::WorkedOffline => summary("worked without etcd"),
+            Self::Recovered(after) => summary(format!("recovered after {}", seconds(*after))),
+            Self::NotUsed => summary("the service did not use it"),
+
+            Self::Exited { when, exit } => summary("exited")
+                .reason(format!("{when}, the service {exit}"))
+                .hint("keep retrying instead of exiting, or use --allow-restart if a supervisor restarts the service"),
+            Self::CheckFailed { when, check, message, has_lost_keys } => summary(format!("{} failed", check.option()))
+                .reason(format!("{when}, {} failed: {message}", check.option()))
+                .hint(check_hint(*check, *has_lost_keys)),
+            Self::Disrupted { breach, limit, cause, late_failover, stuck } => Wording {
+                summary: disruption_summary(breach, cause, *late_failover, victims),
+                reasons: breach_reason(breach, *limit, victims).into_iter().chain(stuck.clone()).collect(),
+                hint: Some(cause_hint(cause)),
+            },
+            Self::NotRecovered { lapse, limit, cause } => {
+                summary("did not recover in time").reason(lapse_reason(lapse, *limit)).hint(cause_hint(cause))
+            }
+            Self::LateDamage { round, damage } => summary(format!("broke after {round}"))
+                .reason(format!("between {round} and this round's fault, {damage}"))
+                .hint("the damage appeared late; to see it in the round that caused it, increase --settle"),
+
+            Self::Inconclusive { reasons, hint } => {
+                Wording { reasons: reasons.clone(), hint: hint.clone(), ..summary("inconclusive") }
+            }
+            Self::NotConfirmed(health) => summary("the failure was not confirmed")
+                .reason(format!("the health checks did not confirm the failure: {health}")),
+            Self::UnknownAddress(server) => summary("reached an unknown address")
+                .reason(format!("the service received data from {server}, which is not a known address of a member"))
+                .hint("add that address to its member in a nodes file"),
+            Self::NotAffected { .. } => summary("the failure did not affect the service")
+                .reason(format!("the service did not use {victims} during the failure"))
+                .hint(WRITE_AND_WAIT),
+            Self::Cached(sign) => {
+                summary("answered only from its cache").reason(cache_reason(sign, victims)).hint(WRITE_AND_WAIT)
+            }
+            Self::WatchesMissing(None) => summary("its watch did not resume")
+                .reason("a watch did not resume, and --request did not notice (--allow-offline accepts that)")
+                .hint(WRITE_AND_WAIT),
+            Self::WatchesMissing(Some(shortage)) => missing(*shortage, "watches")
+                .hint("open every watch again after an error, and make --request test each watch and each worker"),
+            Self::KeysMissing(shortage) => missing(*shortage, "keys with a lease")
+                .hint("when a lease has expired, get a new one and write its keys again; make --request test them"),
+            Self::CheckNotRun(check) => summary("a check did not run")
+                .reason(format!("{} gave no result while it had to succeed", check.option())),
+            Self::Paused(time) => summary("drill itself was paused")
+                .reason(format!("drill itself was paused for {}, which could have decided this round", text(*time)))
+                .hint("drill was stopped or the machine is overloaded; repeat the round with --kinds"),
+
+            Self::Unavailable(reason) => summary("not possible with this cluster").reason(reason),
+            Self::LeaderIsLocal(leader) => summary("the leader is on this host")
+                .reason(format!("the leader {leader} runs on the service's own host, which would fail too"))
+                .hint("choose another leader with `etcdctl move-leader`, and repeat the round with --kinds"),
+            Self::Unhealthy(health) => {
+                summary("etcd is not healthy").reason(format!("the cluster did not become steady: {health}"))
+            }
+            Self::Unsteady { last_error } => summary("unsteady before the fault").reason(format!(
+                "in every attempt, the service had an error or changed members before the fault, or the leader \
+                 changed; last error: {last_error}"
+            )),
+            Self::EtcdUnused { window, contacts } => summary("the service does not use etcd")
+                .reason(format!(
+                    "the service had no connection to any member for {}{}",
+                    text(*window),
+                    suffix("; ", contacts.as_ref())
+                ))
+                .hint(WRITE_AND_WAIT),
+            Self::ServiceDown { since, was_restarted: true, error } => summary("drill could not restart the service")
+                .reason(format!("drill restarted the service after {since}, but it did not work: {error}"))
+                .hint("the start script must work a second time, with the keys and files of its first run"),
+            Self::ServiceDown { since, was_restarted: false, error } => summary("the service is down")
+                .reason(format!("the service has not worked since {since}: {error}"))
+                .hint("restart the service, and select the remaining rounds with --kinds"),
+            Self::NotRun => summary("not run").reason("drill has stopped, because the service is down"),
+        }
+    }
+}
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::IntoFailure(time) => write!(f, "{} into the failure", text(time)),
+            Self::AfterHeal(time) => write!(f, "{} after the heal", text(time)),
+        }
+    }
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{:.1} s", time.as_secs_f64())
+}
+
+fn suffix(separator: &str, text: Option<&String>) -> String {
+    text.map(|text| format!("{separator}{text}")).unwrap_or_default()
+}
+
+fn disruption_summary(breach: &Breach, cause: &Cause, late_failover: Option<Duration>, victims: &str) -> String {
+    match (breach, cause, late_failover) {
+        (Breach::LateError { keeps_returning: true, .. }, ..) => "errors kept returning".into(),
+        (Breach::LongWaits { .. }, ..) => "long waits kept returning".into(),
+        (.., Some(after)) => format!("failover only after {}", seconds(after)),
+        (_, Cause::NoTimeout { .. } | Cause::SlowKeepalive, _) => format!("stuck on {victims}"),
+        (_, Cause::IgnoresLeader { .. } | Cause::Pinned, _) => format!("stayed on {victims}"),
+        (_, Cause::NotReturned(members), _) => format!("has not returned to {}", members.join(", ")),
+        (_, Cause::Silent, _) => "stopped using etcd".into(),
+        (_, Cause::KeepsTrying | Cause::Slow | Cause::NotCaughtUp, _) => "did not work again in time".into(),
+    }
+}
+
+/// `None` if the description of what is stuck says it all.
+fn breach_reason(breach: &Breach, limit: Duration, victims: &str) -> Option<String> {
+    let reason = match breach {
+        Breach::Gap(gap) => format!("had no success for {:.2} s (--max-gap {limit:?})", gap.as_secs_f64()),
+        Breach::LateError { after, message, .. } => {
+            format!("still had an error after {} (--max-gap {limit:?}): {message}", text(*after))
+        }
+        Breach::LongWaits { count, threshold, last_end } => format!(
+            "waited {count} times for over {} after contacting {victims}, and still after {} (--max-gap {limit:?})",
+            text(*threshold),
+            text(*last_end)
+        ),
+        Breach::Stuck => return None,
+    };
+    Some(reason)
+}
+
+fn lapse_reason(lapse: &Lapse, limit: Duration) -> String {
+    match lapse {
+        Lapse::NotWorking { after, last_error } => {
+            let error = suffix("; last error: ", last_error.as_ref());
+            format!("did not work {} after the heal (--recover-within {limit:?}){error}", text(*after))
+        }
+        Lapse::Gap { length, limit } => {
+            format!("after the heal, had no success for {} (--max-gap {limit:?})", text(*length))
+        }
+        Lapse::NoData => format!("kept answering, but received no data from etcd within {limit:?} of the heal"),
+        Lapse::Stuck(stuck) => format!("after the heal, {stuck}"),
+    }
+}
+
+fn cache_reason(sign: &CacheSign, victims: &str) -> String {
+    let sign = match sign {
+        CacheSign::NoData(time) => format!("received no data from a healthy member for {}", text(*time)),
+        CacheSign::NotMoved => format!("nothing shows that its work has moved away from {victims}"),
+        CacheSign::LeftBehind(process) => format!("{process} received no data from a healthy member"),
+    };
+    format!("the service kept answering, but {sign} (--allow-offline accepts that)")
+}
+
+fn missing(Shortage { found, expected, length }: Shortage, what: &str) -> Wording {
+    summary(format!("{} of {expected} {what} missing", expected - found)).reason(format!(
+        "the number of {what} on healthy members fell from {expected} to {found} for {}, and --request did not \
+         notice (--allow-offline accepts that)",
+        text(length)
+    ))
+}
+
+fn check_hint(check: CheckKind, has_lost_keys: bool) -> String {
+    match check {
+        CheckKind::WhenAlone => format!("{OWN_CLOCK}; if the lease is longer than the limit, increase --max-gap"),
+        CheckKind::Always if has_lost_keys => format!("a lease has ended; {OWN_CLOCK}"),
+        CheckKind::Always => "check what the service does after an error from etcd, and when its lease expires".into(),
+    }
+}
+
+fn cause_hint(cause: &Cause) -> String {
+    let hint = match cause {
+        Cause::IgnoresLeader { uses_v2: false } => {
+            "a member without a quorum still answers keepalives; require a leader (WithRequireLeader in Go, the gRPC \
+             metadata hasleader=true, or the header Grpc-Metadata-Hasleader: true for the JSON gateway), and switch \
+             members after a timeout or an error"
+        }
+        Cause::IgnoresLeader { uses_v2: true } => {
+            "a member without a quorum still serves old data; read with quorum=true, and switch members after a \
+             timeout or an error"
+        }
+        Cause::NoTimeout { uses_v2: false } => {
+            "give each request a deadline, and each watch a read timeout or a keepalive (in Go, DialKeepAliveTime \
+             plus DialKeepAliveTimeout), all below the limit; then reconnect to another member"
+        }
+        Cause::NoTimeout { uses_v2: true } => {
+            "give each request and each watch a deadline below the limit; then reconnect to another member"
+        }
+        Cause::SlowKeepalive => {
+            "the service sends keepalives, but their time plus their timeout must be below the limit"
+        }
+        Cause::KeepsTrying => {
+            "the service keeps sending some requests to the failed member; avoid a member after an error or a timeout"
+        }
+        Cause::Silent => {
+            "the service has stopped contacting etcd; look for a deadlock, a thread that has ended, or a long backoff"
+        }
+        Cause::NotReturned(_) => {
+            "the service still avoids the members that failed in earlier rows; shorten the delay before it tries a \
+             member again"
+        }
+        Cause::Pinned => "give the service all members, and make it switch to another one after an error",
+        Cause::Slow => "shorten the service's timeouts and its backoff",
+        Cause::NotCaughtUp => {
+            "the service reaches etcd again; resume each watch from its last revision or read its keys again, and \
+             replace a lease that has expired"
+        }
+    };
+    hint.into()
+}

@@ -1,0 +1,160 @@
+#!/usr/bin/env python3
+"""Variants of examples/agent/agent.py, each on one side of a rule of `drill --etcd`. Usage: variants.py CLASS"""
+
+import itertools
+import os
+import sys
+import threading
+import time
+from http.client import HTTPConnection
+
+import agent
+from agent import Agent, Etcd, EtcdError
+
+
+def in_background(function, *arguments):
+    threading.Thread(target=function, args=arguments, daemon=True).start()
+
+
+def wait_forever():
+    threading.Event().wait()
+
+
+def watch_until_error(key):
+    etcd = Etcd(None)
+    try:
+        while True:
+            for _ in etcd.stream("watch", {"create_request": {"key": agent.encode(key)}}):
+                pass
+    except EtcdError:
+        print("a worker has ended")
+
+
+class Poller(Agent):
+    """Reads the key again and again, and holds no lock."""
+
+    pause = 0.5
+    timeout = 1
+
+    def hold_lock(self):
+        wait_forever()
+
+    def watch_config(self):
+        self.etcd = Etcd(None)
+        self.etcd.timeout = self.timeout
+        self.first_error = None
+        while True:
+            try:
+                self.poll()
+                time.sleep(self.pause)
+            except EtcdError as error:
+                self.first_error = self.first_error or time.monotonic()
+                self.handle(error)
+
+    def poll(self):
+        self.read_config(self.etcd)
+
+    def handle(self, error):
+        self.etcd.change_member(error)
+
+
+class ReturnsWithoutTimeout(Poller):
+    def poll(self):
+        if self.first_error and time.monotonic() > self.first_error + 16:
+            self.first_error = None
+            self.try_failed_member()
+        super().poll()
+
+    def try_failed_member(self):
+        etcd = Etcd("no-timeout")
+        etcd.members = self.etcd.members[-1:]
+        self.read_config(etcd)
+
+
+class ReturnsInBackground(ReturnsWithoutTimeout):
+    def try_failed_member(self):
+        in_background(super().try_failed_member)
+
+
+class SlowsDown(Poller):
+    def handle(self, error):
+        self.pause = 5
+        super().handle(error)
+
+
+class RoundRobin3s(Poller):
+    pause = 0.1
+    timeout = 3
+
+    def poll(self):
+        super().poll()
+        self.etcd.members.append(self.etcd.members.pop(0))
+
+
+class RoundRobin5s(RoundRobin3s):
+    timeout = 5
+
+
+class MovesLate(Poller):
+    timeout = 16
+
+
+class NeverReturns(Poller):
+    def handle(self, error):
+        self.etcd.members = self.etcd.members[1:] or self.etcd.members
+        time.sleep(self.pause)
+
+
+class Deadlocks(Poller):
+    def handle(self, error):
+        print("waiting for the mutex")
+        wait_forever()
+
+
+class LosesWorker(Agent):
+    def watch_config(self):
+        in_background(watch_until_error, "quiet")
+        in_background(super().watch_config)
+        super().watch_config()
+
+
+class RegistersOnce(Agent):
+    acquisitions = itertools.count()
+
+    def acquire(self, etcd, lease):
+        return next(self.acquisitions) == 0 and super().acquire(etcd, lease)
+
+
+class PatientConnection(HTTPConnection):
+    def request(self, method, path, *arguments):
+        super().request(method, path, *arguments)
+        if "keepalive" in path:
+            self.sock.settimeout(9)
+
+
+class WaitsForRenewal(Agent):
+    def hold_lock(self):
+        self.defect = "trusts-expired-lock"
+        agent.RENEW_INTERVAL = 4
+        agent.HTTPConnection = PatientConnection
+        super().hold_lock()
+
+
+class CrashesLate(Poller):
+    """Panics 8 s after its last error."""
+
+    last_error = float("inf")
+
+    def handle(self, error):
+        self.last_error = time.monotonic()
+        super().handle(error)
+
+    def poll(self):
+        if time.monotonic() > self.last_error + 8:
+            print("panic: send on closed channel", "goroutine 7 [running]:", "main.poll()", "\tmain.go:42", sep="\n")
+            os._exit(2)
+        super().poll()
+
+
+agent.Agent = globals()[sys.argv.pop(1)]
+agent.main()

@@ -11,8 +11,6 @@ from .catalog import CLUSTER_ROUNDS, MAX_RUNS
 from .example import Example
 from .results import Cell, Row, Run
 
-LATE_DAMAGE = "broke after "
-
 
 def run_of_pass(turn: Any) -> Run:
     if turn["kind"] in CLUSTER_ROUNDS:
@@ -26,7 +24,7 @@ def run_of(turns: list[Any]) -> Run:
     for result in ("failed", "untested"):
         for turn in turns:
             if turn["result"] == result:
-                return Run(result, turn["summary"])
+                return Run(result, turn["summary"], code=turn["code"])
 
     passed = [run_of_pass(turn) for turn in turns if turn["result"] == "passed"]
     if not passed:
@@ -36,8 +34,7 @@ def run_of(turns: list[Any]) -> Run:
 
 def round_to_blame(turn: Any) -> str:
     """drill reports damage that appears late in the next turn."""
-    summary = str(turn["summary"])
-    return summary.removeprefix(LATE_DAMAGE) if summary.startswith(LATE_DAMAGE) else str(turn["kind"])
+    return str(turn["caused_by"] or turn["kind"])
 
 
 def runs_of(turns: list[Any], rounds: list[str], exit_code: int) -> dict[str, Run]:

@@ -128,24 +128,26 @@ class Trial:
                 return True
         return False
 
-    def failover_problem(self) -> str | None:
+    def failover_problem(self) -> Run | None:
         """Like drill, this allows errors until the limit, and one long wait after it."""
         limit = time.monotonic() + self.example.limit
         long_waits = 0
         while time.monotonic() < limit + MARGIN:
             if self.example.always and not self.passes(self.example.always):
-                return "--always failed"
+                return Run("failed", "--always failed", code="check-failed")
             duration = self.time_request()
             if duration > self.long_wait:
                 long_waits += 1
                 if time.monotonic() > limit and (duration == math.inf or long_waits > 1):
-                    return "did not work again in time"
+                    return Run("failed", "did not work again in time", code="gap")
         return None
 
-    def problem_when_alone(self) -> str | None:
+    def problem_when_alone(self) -> Run | None:
         time.sleep(self.example.limit)
         script = self.example.when_alone
-        return "--when-alone failed" if script and not self.passes(script) else None
+        if script and not self.passes(script):
+            return Run("failed", "--when-alone failed", code="check-failed")
+        return None
 
 
 def stop(process: subprocess.Popen[bytes]) -> None:
@@ -155,7 +157,7 @@ def stop(process: subprocess.Popen[bytes]) -> None:
         process.wait(STOP_TIMEOUT)
 
 
-def run_turn(lab: Lab, trial: Trial, counterpart: Counterpart, node: str) -> str | None:
+def run_turn(lab: Lab, trial: Trial, counterpart: Counterpart, node: str) -> Run | None:
     """Returns what went wrong."""
     is_member = node in ADDRESSES
     if counterpart.is_leader:
@@ -170,9 +172,9 @@ def run_turn(lab: Lab, trial: Trial, counterpart: Counterpart, node: str) -> str
     problem = trial.failover_problem() if is_member else trial.problem_when_alone()
     counterpart.failure.end(lab, node)
     if trial.service.poll() is not None:
-        return "exited"
+        return Run("failed", "exited", code="exited")
     if problem is None and not trial.recovers():
-        return "did not recover in time"
+        return Run("failed", "did not recover in time", code="not-recovered")
     return problem
 
 
@@ -185,7 +187,7 @@ def run_turns(lab: Lab, trial: Trial, counterpart: Counterpart) -> Run:
 
     for node in [counterpart.node] if counterpart.node else ADDRESSES:
         if problem := run_turn(lab, trial, counterpart, node):
-            return Run("failed", problem)
+            return problem
     return Run("passed")
 
 

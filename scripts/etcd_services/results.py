@@ -6,13 +6,8 @@ from pathlib import Path
 
 from .catalog import PROGRAMS, Service, services
 
-# The other summaries all mean that the service did not work while a member was down.
-CAUSES = {
-    "exited": "exit",
-    "--always failed": "check",
-    "--when-alone failed": "check",
-    "did not recover in time": "recovery",
-}
+# By drill's codes. The others all mean that the service did not work while a member was down.
+CAUSES = {"exited": "exit", "check-failed": "check", "not-recovered": "recovery"}
 
 
 @dataclass(frozen=True)
@@ -24,10 +19,11 @@ class Run:
     # For a round that has passed, this contains "{}" in place of `seconds`.
     summary: str = ""
     seconds: float | None = None
+    code: str = ""
 
     @property
     def cause(self) -> str | None:
-        return CAUSES.get(self.summary, "failover") if self.result == "failed" else None
+        return CAUSES.get(self.code, "failover") if self.result == "failed" else None
 
 
 @dataclass

@@ -17,7 +17,8 @@ UNTESTED = Run("untested", "drill itself was paused")
 
 def turn(result, kind="dead-host", **fields):
     members = {"members": ["etcd1"], "members_in_use": ["etcd1"]}
-    return {"kind": kind, "result": result, "summary": f"it {result}", "longest_gap_ms": 9000, **members, **fields}
+    outcome = {"result": result, "summary": f"it {result}", "code": "some-code", "caused_by": None}
+    return {"kind": kind, **outcome, "longest_gap_ms": 9000, **members, **fields}
 
 
 @pytest.mark.parametrize(
@@ -27,8 +28,8 @@ def turn(result, kind="dead-host", **fields):
         ([turn("passed"), turn("skipped")], Run("passed", "{} s", 9)),
         ([turn("passed", "election", members=["etcd2"])], Run("passed", "{} s, on a follower", 9)),
         ([turn("passed", "all-silent", recovery_ms=500)], Run("passed", "{} s", 0.5)),
-        ([turn("passed"), turn("failed")], Run("failed", "it failed")),
-        ([turn("passed"), turn("untested")], Run("untested", "it untested")),
+        ([turn("passed"), turn("failed")], Run("failed", "it failed", code="some-code")),
+        ([turn("passed"), turn("untested")], Run("untested", "it untested", code="some-code")),
         ([turn("skipped")], Run("untested", "drill did not run it")),
         ([], Run("untested", "drill did not run it")),
     ],
@@ -38,7 +39,7 @@ def test_a_round_passes_only_if_every_turn_does(turns, expected):
 
 
 def test_late_damage_fails_the_round_that_caused_it():
-    turns = [turn("passed"), turn("failed", "election", summary="broke after dead-host")]
+    turns = [turn("passed"), turn("failed", "election", caused_by="dead-host")]
     runs = drills.runs_of(turns, ["dead-host", "election"], exit_code=3)
     assert [run.result for run in runs.values()] == ["failed", "untested"]
 
@@ -60,10 +61,10 @@ def test_only_the_rounds_that_did_not_pass_run_three_times(monkeypatch, tmp_path
         (Cell([PASSED]), "2 s", None),
         (Cell([FAILED] * 3, FAILED), "**fails**", None),
         (Cell([FAILED] * 3), "**fails**", None),
-        (Cell([FAILED] * 3, Run("failed", "--always failed")), "**fails**", None),
-        (Cell([Run("failed", "--always failed")] * 3, FAILED), "**fails**", "not confirmed by the real failure"),
+        (Cell([FAILED] * 3, Run("failed", code="check-failed")), "**fails**", None),
+        (Cell([Run("failed", code="check-failed")] * 3, FAILED), "**fails**", "not confirmed by the real failure"),
         (Cell([FAILED] * 3, PASSED), "**fails**", "not confirmed by the real failure"),
-        (Cell([FAILED] * 3, Run("failed", "exited")), "**fails**", "not confirmed by the real failure"),
+        (Cell([FAILED] * 3, Run("failed", code="exited")), "**fails**", "not confirmed by the real failure"),
         (Cell([FAILED] * 3, UNTESTED), "**fails**", "not confirmed by the real failure"),
         (Cell([FAILED, PASSED, PASSED], PASSED), "**varies: fails (1 of 3); 2 s (2 of 3)**", None),
         (Cell([UNTESTED, PASSED, PASSED]), "**varies: untested (1 of 3); 2 s (2 of 3)**", None),

@@ -87,6 +87,7 @@ pub(crate) struct DrillArgs {
     /// adds up to 1s in which the host is dead.
     ///
     /// With --strict or --etcd, the default is the limit plus 5s, and a value below 15s lowers the default limit.
+    /// With --etcd, the fault lasts this long even if the round has already failed.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) down: Option<Duration>,
     /// Also fail a hang of more than 15s, and errors that keep returning.
@@ -149,6 +150,8 @@ pub(crate) struct DrillArgs {
     ///
     /// Without URL, drill starts three members, runs COMMAND beside them, and removes them when it exits. This needs
     /// sudo and an installed etcd. COMMAND has its own loopback, and no route to this host or the internet.
+    /// In this lab, hung-process really stops the member, and a round is UNTESTED if watches or keys with a lease stay
+    /// missing.
     ///
     /// To use your own cluster, give `--etcd=etcd://HOST:2379`, or add --nodes, --compose or --kube. no-quorum and
     /// election need nodes for at least three members, and all-restart really kills them. Instead of COMMAND, you can
@@ -159,7 +162,8 @@ pub(crate) struct DrillArgs {
     /// checks share the temporary directory `$PLAYDEAD_WORK`.
     ///
     /// The service must work again within 15s (--max-gap) of losing a member. If it loses all members, it must stay up,
-    /// and work again within that limit after the heal. --kinds describes the rounds.
+    /// and work again within that limit after the heal. --kinds describes the rounds. COMMAND must work a second time,
+    /// because drill restarts a service that a round has left broken.
     #[arg(long, value_name = "URL", num_args = 0..=1, value_parser = etcd_url, help_heading = ETCD)]
     #[arg(conflicts_with_all = ["peers", "jobs", "delay", "with", "connects_to"])]
     #[expect(clippy::option_option, reason = "that is how clap declares an optional value")]
@@ -199,11 +203,15 @@ pub(crate) struct DrillArgs {
     /// Accept that a long-running client exits under a fault.
     ///
     /// Use this for a client that a supervisor restarts. The exit then counts as an ordinary error.
+    ///
+    /// Without this option, --etcd fails the round, and starts the service again before the next one.
     #[arg(long, help_heading = CLIENT)]
     pub(crate) allow_restart: bool,
     /// Accept that the client works without any server, as from a cache.
     ///
     /// Otherwise, successes under a fault need data from another server, or the round is UNTESTED.
+    ///
+    /// With --etcd, this also accepts missing watches and missing keys with a lease.
     #[arg(long, help_heading = CLIENT, hide_short_help = true)]
     pub(crate) allow_offline: bool,
     /// Judge the client by its lines or by its exit code, instead of detecting its type.
@@ -214,13 +222,15 @@ pub(crate) struct DrillArgs {
     /// Time without an error or a stall that counts as working [default: 1s].
     ///
     /// Applies before each fault and to the recovery. It is not part of the measured times. With --etcd, the default is
-    /// 2s.
+    /// 2s, and the last round adds the limit (--max-gap) to it.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     #[arg(help_heading = CLIENT, hide_short_help = true)]
     pub(crate) settle: Option<Duration>,
     /// How long to wait for the client to start working or to recover [default: 30s].
     ///
     /// The default is --down if that is longer. The wait for a recovery is never shorter than --recover-within.
+    ///
+    /// With --etcd, a round ends as UNTESTED once drill's own pauses in it add up to more than this.
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = CLIENT, hide_short_help = true)]
     pub(crate) timeout: Option<Duration>,
     /// Run COMMAND as this user, without capabilities.

@@ -111,7 +111,7 @@ impl Outcome {
             Self::ServiceDown { since, was_restarted: false, error } => summary("the service is down")
                 .reason(format!("the service has not worked since {since}: {error}"))
                 .hint("restart the service, and select the remaining rounds with --kinds"),
-            Self::NotRun => summary("not run").reason("drill has stopped, because the service is down"),
+            Self::NotRun => summary("not run").reason("drill stopped early, because the service is down"),
         }
     }
 }
@@ -154,7 +154,8 @@ fn breach_reason(breach: &Breach, limit: Duration, victims: &str) -> Option<Stri
             format!("still had an error after {} (--max-gap {limit:?}): {message}", text(*after))
         }
         Breach::LongWaits { count, threshold, last_end } => format!(
-            "waited {count} times for over {} after contacting {victims}, and still after {} (--max-gap {limit:?})",
+            "waited {count} times for over {} after contacting {victims}, the last time until {} into the failure \
+             (--max-gap {limit:?})",
             text(*threshold),
             text(*last_end)
         ),
@@ -221,7 +222,7 @@ fn cause_hint(cause: &Cause) -> String {
             "give each request and each watch a deadline below the limit; then reconnect to another member"
         }
         Cause::SlowKeepalive => {
-            "the service sends keepalives, but their time plus their timeout must be below the limit"
+            "the service sends keepalives, but gives up too late; keep their interval plus timeout below the limit"
         }
         Cause::KeepsTrying => {
             "the service keeps sending some requests to the failed member; avoid a member after an error or a timeout"
@@ -230,14 +231,14 @@ fn cause_hint(cause: &Cause) -> String {
             "the service has stopped contacting etcd; look for a deadlock, a thread that has ended, or a long backoff"
         }
         Cause::NotReturned(_) => {
-            "the service still avoids the members that failed in earlier rows; shorten the delay before it tries a \
-             member again"
+            "the service still avoids the members that failed earlier in this drill; shorten the delay before it \
+             tries a member again"
         }
         Cause::Pinned => "give the service all members, and make it switch to another one after an error",
         Cause::Slow => "shorten the service's timeouts and its backoff",
         Cause::NotCaughtUp => {
-            "the service reaches etcd again; resume each watch from its last revision or read its keys again, and \
-             replace a lease that has expired"
+            "the service reaches etcd, but has not caught up; resume each watch from its last revision or read its \
+             keys again, and replace a lease that has expired"
         }
     };
     hint.into()

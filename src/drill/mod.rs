@@ -126,8 +126,7 @@ impl Rounds<'_> {
     fn run_on_one_service(&self, etcd: &Etcd) -> Result<Vec<Result<RoundEnd>>> {
         let health = HealthLog::default();
         let census = CensusLog::default();
-        let drill = &self.setup.drill;
-        let plans = drill.etcd.iter().flat_map(|options| options.plans.iter().copied().map(Some));
+        let plans = self.setup.drill.etcd.iter().flat_map(|options| options.plans.iter().copied().map(Some));
         let finished = CancelToken::new();
         thread::scope(|scope| {
             let _stop_watching = finished.cancel_on_drop();
@@ -135,10 +134,11 @@ impl Rounds<'_> {
             start_in(scope, || take_censuses(etcd, &health, &census, &finished))?;
             let mut service = EtcdRounds::new(etcd, &health, &census);
             let mut ends = Vec::new();
-            for ((number, title), plan) in (1..).zip(drill.titles()).zip([None].into_iter().chain(plans)) {
+            for (number, plan) in (1..).zip([None].into_iter().chain(plans)) {
+                let title = plan.map_or(spec::NO_FAULT, |plan| plan.name);
                 for turn in 1.. {
                     let step = if turn == 1 { format!("{number}") } else { format!("{number}.{turn}") };
-                    let end = self.run(&title, step, |context| service.run(plan, context, &self.shared));
+                    let end = self.run(title, step, |context| service.run(plan, context, &self.shared));
                     // The service must not go on under a fault that could not be healed.
                     self.is_broken.fetch_or(end.is_err(), Ordering::Relaxed);
                     ends.push(end);

@@ -55,7 +55,7 @@ fn lock_directory(lab: &str) -> PathBuf {
 
 /// Returns one note for each abandoned lab, also if its removal has failed.
 pub(crate) fn remove_abandoned(find_work: FindWork) -> Vec<String> {
-    let mut notes = Vec::new();
+    let mut messages = Vec::new();
     for lab in labs().iter().filter(|lab| lab.starts_with(PRIVATE_PREFIX)) {
         let Ok(file) = File::options().write(true).open(lock_path(lab)) else { continue };
         let Ok(_lock) = Flock::lock(file, FlockArg::LockExclusiveNonblock) else { continue };
@@ -65,12 +65,12 @@ pub(crate) fn remove_abandoned(find_work: FindWork) -> Vec<String> {
         if nodes.is_empty() || nodes.iter().any(has_invisible_etcd) {
             continue;
         }
-        notes.push(match remove(lab, &nodes, find_work) {
+        messages.push(match remove(lab, &nodes, find_work) {
             Ok(()) => format!("removed lab {lab} and its processes, which a killed drill had left behind"),
             Err(error) => format!("a killed drill has left lab {lab} behind: {error:#}"),
         });
     }
-    notes
+    messages
 }
 
 /// An etcd in another PID or mount namespace may be out of reach. Its lab must stay for a drill that can kill it.

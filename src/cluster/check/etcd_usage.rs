@@ -61,22 +61,26 @@ fn parse_watches(metrics: &str) -> Option<Watches> {
     })
 }
 
-/// The leases that have keys.
+/// The leases that have keys. With authentication, etcd refuses to list the keys, so each lease counts as having one.
 pub(crate) fn list_leases(endpoint: &Endpoint) -> Result<Vec<Lease>, QueryError> {
     let mut client = Client::new(endpoint);
     let list = client.request("/v3/lease/leases", &json!({}))?;
     let mut leases = Vec::new();
     for entry in list["leases"].as_array().into_iter().flatten() {
-        let reply = client.request("/v3/lease/timetolive", &json!({ "ID": entry["ID"], "keys": true }))?;
-        leases.extend(parse_lease(&reply));
+        let mut read = |keys: bool| client.request("/v3/lease/timetolive", &json!({ "ID": entry["ID"], "keys": keys }));
+        leases.extend(match read(true) {
+            Err(QueryError::Unexpected(_)) => parse_lease(&read(false)?, Some(1)),
+            reply => parse_lease(&reply?, None),
+        });
     }
     Ok(leases)
 }
 
-fn parse_lease(reply: &Value) -> Option<Lease> {
+fn parse_lease(reply: &Value, assumed_keys: Option<usize>) -> Option<Lease> {
+    let keys = reply["keys"].as_array().map(Vec::len).or(assumed_keys)? as u64;
     let ttl = Duration::from_secs(number(&reply["grantedTTL"])?);
     let left = Duration::from_secs(number(&reply["TTL"]).unwrap_or_default());
-    Some(Lease { keys: reply["keys"].as_array()?.len() as u64, ttl, age: ttl.saturating_sub(left) })
+    Some(Lease { keys, ttl, age: ttl.saturating_sub(left) })
 }
 
 #[cfg(test)]
@@ -119,9 +123,10 @@ process_start_time_seconds 1.79869697535e+09"#;
     #[test]
     fn only_a_living_lease_with_keys_counts() {
         let lease = |age| Some(Lease { keys: 1, ttl: Duration::from_secs(10), age: Duration::from_secs(age) });
-        assert_eq!(parse_lease(&json!({ "TTL": "7", "grantedTTL": "10", "keys": ["aw=="] })), lease(3));
-        assert_eq!(parse_lease(&json!({ "grantedTTL": "10", "keys": ["aw=="] })), lease(10));
-        assert_eq!(parse_lease(&json!({ "TTL": "7", "grantedTTL": "10" })), None);
-        assert_eq!(parse_lease(&json!({ "TTL": "-1" })), None);
+        assert_eq!(parse_lease(&json!({ "TTL": "7", "grantedTTL": "10", "keys": ["aw=="] }), None), lease(3));
+        assert_eq!(parse_lease(&json!({ "grantedTTL": "10", "keys": ["aw=="] }), None), lease(10));
+        assert_eq!(parse_lease(&json!({ "TTL": "7", "grantedTTL": "10" }), None), None);
+        assert_eq!(parse_lease(&json!({ "TTL": "7", "grantedTTL": "10" }), Some(1)), lease(3));
+        assert_eq!(parse_lease(&json!({ "TTL": "-1" }), Some(1)), None);
     }
 }

@@ -116,7 +116,7 @@ impl Client {
         self.start.elapsed()
     }
 
-    /// Begins the log of another round, and returns the previous one. The client and its requests keep running.
+    /// Begins the log of another round, and returns the previous one. The client and a request command keep running.
     pub(super) fn start_new_log(&mut self) -> Result<Log> {
         if let Some((_, operation)) = &mut self.run {
             *operation = None;

@@ -137,8 +137,10 @@ impl Requests {
         }
     }
 
-    /// Killing a request could let its write arrive after that of the next one, which would then wait in vain.
+    /// Ends only the HTTP requests. The write of a killed command could arrive after that of the next one, which would
+    /// then wait in vain.
     pub(super) fn continue_in(&mut self, log: &mut Log) {
+        self.pending.retain(|(_, pending)| matches!(pending, Pending::Shell(_)));
         for (operation, _) in &mut self.pending {
             *operation = log.trace.begin_operation(Duration::ZERO);
         }

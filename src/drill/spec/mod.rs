@@ -22,7 +22,7 @@ use crate::fault::time::seconds;
 use crate::fault::{Connections, FaultRequest, Kind, Lifetime, OpenConnections, ProgramScope, Shape, joined};
 use crate::ops::{Inside, TargetSelector};
 
-const NO_FAULT: &str = "no fault";
+pub(super) const NO_FAULT: &str = "no fault";
 
 /// What counts as one operation of the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use self::Victims::{All, InUse, Leader};
 use super::DrillKind::{self, DeadHost, DeadProcess, HungProcess};
 use crate::cleanup::verb::Verb::{self, Kill, Pause, Resume, Start};
 
-/// Of the rows with one name, the first applies unless it needs a private lab that the drill does not have.
+/// Of adjacent rows with one name, the first applies unless it needs a private lab that the drill does not have.
 #[rustfmt::skip]
 static PLANS: &[Plan] = &[
     row("dead-process", InUse,  &[Fault(DeadProcess)],      &[Heal],                     Failover,  "the member in use refuses the service"),
@@ -32,7 +32,7 @@ const FAULT_TOLERANT_SIZE: usize = 3;
 pub(crate) struct Plan {
     pub(crate) name: &'static str,
     pub(crate) victims: Victims,
-    /// The last step is the failure. The others prepare it.
+    /// The last step is the failure, and the only one in the round that may commit rules. The others prepare it.
     pub(in crate::drill) begin: &'static [Step],
     /// The recovery counts from the last step.
     pub(in crate::drill) end: &'static [Step],

@@ -1,4 +1,4 @@
-//! How a round of `drill --etcd` has ended. Programs read its code, which must not change. `wording` has the prose.
+//! How a round of `drill --etcd` has ended. Its `code` in JSON must not change. `wording` has the prose.
 
 mod wording;
 
@@ -66,6 +66,8 @@ pub(crate) enum Outcome {
     /// `None` on a cluster whose counts include other clients.
     WatchesMissing(Option<Shortage>),
     KeysMissing(Shortage),
+    /// For how long a connect to the failed member has waited.
+    EndlessConnect(Duration),
     CheckNotRun(CheckKind),
     /// For how long drill itself was paused.
     Paused(Duration),
@@ -116,7 +118,7 @@ pub(crate) enum Breach {
 /// What was wrong after the heal.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Lapse {
-    NotWorking { after: Duration, last_error: Option<String> },
+    NotWorking { after: Duration, last_success: Option<Duration>, last_error: Option<String> },
     Gap { length: Duration, limit: Duration },
     NoData,
     Stuck(String),
@@ -137,11 +139,11 @@ pub(crate) enum Cause {
     Silent,
     /// It tried no other member, although it used these until they failed in earlier rounds.
     NotReturned(Vec<String>),
-    /// It tried no other member.
+    /// At least a part of it kept trying only the failed member.
     Pinned,
     /// It tried other members, or tried to reconnect, but too late.
     Slow,
-    /// It got data from etcd after the heal, and still did not work.
+    /// It reached a healthy member, and still did not work.
     NotCaughtUp,
 }
 
@@ -202,6 +204,7 @@ impl Outcome {
             Self::Cached(_) => (Untested, "cached"),
             Self::WatchesMissing(_) => (Untested, "watches-missing"),
             Self::KeysMissing(_) => (Untested, "keys-missing"),
+            Self::EndlessConnect(_) => (Untested, "endless-connect"),
             Self::CheckNotRun(_) => (Untested, "check-not-run"),
             Self::Paused(_) => (Untested, "paused"),
             Self::Unavailable(_) => (Untested, "unavailable"),

@@ -81,6 +81,12 @@ impl Outcome {
                 .hint("open every watch again after an error, and make --request test each watch and each worker"),
             Self::KeysMissing(shortage) => missing(*shortage, "keys with a lease")
                 .hint("when a lease has expired, get a new one and write its keys again; make --request test them"),
+            Self::EndlessConnect(time) => summary("a connect did not time out")
+                .reason(format!(
+                    "a connect to {victims} waited for {}, and may block a part of the service",
+                    text(*time)
+                ))
+                .hint("set a connect timeout; if no work waits for this connect, add --stuck-within 3m"),
             Self::CheckNotRun(check) => summary("a check did not run")
                 .reason(format!("{} gave no result while it had to succeed", check.option())),
             Self::Paused(time) => summary("drill itself was paused")
@@ -166,7 +172,11 @@ fn breach_reason(breach: &Breach, limit: Duration, victims: &str) -> Option<Stri
 
 fn lapse_reason(lapse: &Lapse, limit: Duration) -> String {
     match lapse {
-        Lapse::NotWorking { after, last_error } => {
+        Lapse::NotWorking { after, last_success: Some(success), last_error } if success < after => {
+            let error = suffix("; last error: ", last_error.as_ref());
+            format!("worked {} after the heal, but no longer after {}{error}", text(*success), text(*after))
+        }
+        Lapse::NotWorking { after, last_error, .. } => {
             let error = suffix("; last error: ", last_error.as_ref());
             format!("did not work {} after the heal (--recover-within {limit:?}){error}", text(*after))
         }

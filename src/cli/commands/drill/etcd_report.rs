@@ -51,7 +51,7 @@ impl EtcdSummary {
         let mut verdict = result.text().to_owned();
         if result == RunResult::Unmet {
             let unmet = rows.iter().filter(|row| matches!(row.result, RoundResult::Failed | RoundResult::Untested));
-            let rounds: BTreeSet<_> = unmet.map(|row| row.kind).collect();
+            let rounds: BTreeSet<_> = unmet.filter(|row| !is_after_stop(row)).map(|row| row.kind).collect();
             verdict = format!("{} of {} rounds did not pass", rounds.len(), self.options.plans.len());
         }
 

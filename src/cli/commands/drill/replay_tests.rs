@@ -61,7 +61,7 @@ fn each_defect_of_the_example_agent_fails_its_rounds_and_no_others() {
 #[test]
 fn a_return_to_the_failed_member_without_a_timeout_fails() {
     replay("ReturnsWithoutTimeout", "hung-process:gap dead-host:gap");
-    replay("ReturnsInBackground", "hung-process:stuck");
+    replay("ReturnsInBackground", "hung-process:stuck dead-host:endless-connect");
 }
 
 #[test]

@@ -17,45 +17,42 @@ pub(super) fn explain_disruption(case: Case, breach: Breach) -> Outcome {
     let is_recurring = matches!(breach, Breach::LongWaits { .. } | Breach::LateError { keeps_returning: true, .. });
     let late_failover = case.failover_time().filter(|after| *after + case.round.pace.stall() > case.limit());
     let recent: Vec<_> = case.contacts(Flow::Sent, (fault.active + fault.ended()) / 2..fault.ended()).collect();
-    let uses_victim = recent.contains(&true) || case.kept_connections().next().is_some();
-    let has_tried_others = case.contacts(Flow::Sent, fault.active..fault.ended()).any(|is_victim| !is_victim);
+    let uses_victim = recent.iter().any(|exchange| exchange.is_peer) || case.kept_connections().next().is_some();
+    let has_tried_others = case.contacts(Flow::Sent, fault.active..fault.ended()).any(|exchange| !exchange.is_peer);
     let avoided = &case.round.before.avoided;
 
-    let cause = if case.round.effect == Effect::Isolated && uses_victim {
+    let guess = if case.round.effect == Effect::Isolated && uses_victim {
         Cause::IgnoresLeader { uses_v2: uses_v2(case) }
-    } else if let Some(cause) = of_silent_connections(case, &suspects) {
-        cause
+    } else if let Some(guess) = of_silent_connections(case, &suspects) {
+        guess
     } else if is_recurring && uses_victim {
         Cause::KeepsTrying
     } else if !has_tried_others && !avoided.is_empty() {
         Cause::NotReturned(avoided.clone())
     } else if recent.is_empty() {
         Cause::Silent
-    } else if !has_tried_others {
-        Cause::Pinned
-    } else if late_failover.is_some() || uses_victim {
+    } else if late_failover.is_some() {
         Cause::Slow
+    } else if uses_victim {
+        Cause::Pinned
     } else {
         Cause::NotCaughtUp
     };
     let has_connection = suspects.iter().any(|stall| stall.connection().is_some());
     let stuck = if has_connection || breach == Breach::Stuck { describe(&suspects) } else { None };
-    Outcome::Disrupted { breach, limit: case.limit(), cause, late_failover, stuck }
+    Outcome::Disrupted { breach, limit: case.limit(), cause: guess, late_failover, stuck }
 }
 
 pub(super) fn of_failed_recovery(case: Case) -> Cause {
     let fault = case.evidence.fault;
     let middle = (fault.ended() + fault.end) / 2;
-    if let Some(cause) = of_silent_connections(case, &rules::stuck_after_heal(case)) {
-        cause
-    } else if case
-        .contacts(Flow::Sent, middle..fault.end)
-        .chain(case.contacts(Flow::Received, middle..fault.end))
-        .count()
-        == 0
-    {
+    let has_traffic =
+        [Flow::Sent, Flow::Received].iter().any(|flow| case.contacts(*flow, middle..fault.end).next().is_some());
+    if let Some(guess) = of_silent_connections(case, &rules::stuck_after_heal(case)) {
+        guess
+    } else if !has_traffic {
         Cause::Silent
-    } else if rules::first_data_after_heal(case).is_some_and(|at| at < middle) {
+    } else if case.contacts(Flow::Received, fault.ended()..middle).next().is_some() {
         Cause::NotCaughtUp
     } else {
         Cause::Slow
@@ -63,7 +60,7 @@ pub(super) fn of_failed_recovery(case: Case) -> Cause {
 }
 
 fn of_silent_connections(case: Case, stalls: &[Stall]) -> Option<Cause> {
-    let mut cause = None;
+    let mut guess = None;
     for stall in stalls {
         let Some(connection) = stall.connection() else { continue };
         let writes = connection.transfers(case.round.fault.active + MARGIN, stall.until);
@@ -71,10 +68,10 @@ fn of_silent_connections(case: Case, stalls: &[Stall]) -> Option<Cause> {
             return Some(Cause::SlowKeepalive);
         }
         if stall.is_open {
-            cause = Some(Cause::NoTimeout { uses_v2: uses_v2(case) });
+            guess = Some(Cause::NoTimeout { uses_v2: uses_v2(case) });
         }
     }
-    cause
+    guess
 }
 
 fn uses_v2(Case { round, .. }: Case) -> bool {

@@ -96,7 +96,7 @@ pub(super) fn are_undecided(round: &Recording) -> bool {
 
 pub(super) fn has_lost_keys(round: &Recording) -> bool {
     let mut counts = round.seen.censuses.iter().filter_map(|(_, census)| census.keys());
-    counts.any(|count| Some(count) < round.before.counts.keys)
+    counts.any(|count| count < round.before.counts.keys.unwrap_or_default())
 }
 
 /// Whether a member that the service may use has a watch that it did not have before.

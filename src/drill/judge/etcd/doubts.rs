@@ -5,12 +5,17 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use super::{Case, Recording, counts, rules};
-use crate::drill::judge::{Evidence, MARGIN};
+use crate::drill::judge::{Evidence, MARGIN, Pace};
 use crate::drill::spec::{Demand, Effect};
 use crate::inject::{Flow, Verdict};
+use crate::linux::netlink::sockets::TcpTimer;
 use crate::record::outcome::{CacheSign, Outcome};
+
+/// Go's HTTP client and Netty give a connect 30 s, even after its request has timed out.
+const CONNECT_TIME: Duration = Duration::from_secs(31);
 
 /// Why the failure may not have reached the service.
 pub(super) fn about_failure(case @ Case { round, evidence }: Case) -> Option<Outcome> {
@@ -31,7 +36,7 @@ pub(super) fn about_failure(case @ Case { round, evidence }: Case) -> Option<Out
     {
         return Some(Outcome::UnknownAddress(server));
     }
-    if has_met_failure(case) {
+    if was_affected(case) {
         return None;
     }
 
@@ -43,7 +48,7 @@ pub(super) fn about_failure(case @ Case { round, evidence }: Case) -> Option<Out
 }
 
 /// What the service's own results and sockets show. The traffic of members and checks is not among them.
-fn has_met_failure(case @ Case { round, evidence }: Case) -> bool {
+fn was_affected(case @ Case { round, evidence }: Case) -> bool {
     let fault = &round.fault;
     let has_sent = evidence.has_sent_to_peer_during_fault();
     let mut connections = evidence.sockets.connections.iter();
@@ -62,8 +67,10 @@ fn has_met_failure(case @ Case { round, evidence }: Case) -> bool {
 }
 
 fn has_reacted(evidence @ Evidence { trace, fault, pace, assume, .. }: Evidence) -> bool {
-    !evidence.errors_during_fault().is_empty()
-        || trace.longest_gap(evidence.injection(), fault.ended(), assume) > pace.stall()
+    // An earlier round may have slowed the service down.
+    let period = pace.period.max(trace.longest_gap(fault.working_since, fault.requested, assume));
+    let has_waited = trace.longest_gap(evidence.injection(), fault.ended(), assume) > Pace { period, ..pace }.stall();
+    has_waited || !evidence.errors_during_fault().is_empty()
 }
 
 /// Why the successes under the failure may have come from a cache.
@@ -101,7 +108,7 @@ fn has_traffic_moved(case @ Case { round, .. }: Case) -> bool {
     let has_new_member =
         unused.is_empty() || case.data_from_healthy().any(|timed| unused.contains(&timed.exchange.contact.endpoint));
     let late = round.fault.injected + case.limit()..round.fault.ended();
-    let still_polls_victim = case.contacts(Flow::Received, late).any(|is_victim| is_victim);
+    let still_polls_victim = case.contacts(Flow::Received, late).any(|exchange| exchange.is_peer);
     has_new_member && case.kept_connections().next().is_none() && !still_polls_victim
 }
 
@@ -114,7 +121,30 @@ pub(super) fn about_missing_parts(case @ Case { round, .. }: Case) -> Option<Out
     if has_lost_watch_on_shared_cluster(case) {
         return Some(Outcome::WatchesMissing(None));
     }
-    counts::missing(round).or(lacks_check)
+    let endless_connect = longest_pending_connect(case).filter(|time| *time > connect_limit(case));
+    counts::missing(round).or(endless_connect.map(Outcome::EndlessConnect)).or(lacks_check)
+}
+
+/// Of the connects that began within `--down`, and that a victim has left unanswered until the end of the failure. A
+/// thread that is blocked in one looks like a harmless reconnect in the background.
+pub(super) fn longest_pending_connect(Case { round, evidence }: Case) -> Option<Duration> {
+    let fault = &round.fault;
+    if round.demand != Demand::Failover {
+        return None;
+    }
+    let connect = evidence.sockets.connections.iter().find(|one| {
+        let has_lasted = one.closed.is_none_or(|closed| closed > fault.ended());
+        let is_retransmitting = matches!(one.timer_at(fault.ended()), Some((TcpTimer::Retransmission, _)));
+        one.first_seen <= fault.planned_end
+            && has_lasted
+            && is_retransmitting
+            && one.transfers(Duration::ZERO, fault.ended()).is_empty()
+    })?;
+    Some(evidence.trace.pauses.unpaused(connect.first_seen, fault.ended()))
+}
+
+pub(super) fn connect_limit(case: Case) -> Duration {
+    CONNECT_TIME.max(case.round.limits.stuck.unwrap_or(case.limit()))
 }
 
 /// Beside other clients, the counts show only that some watch is new. So one watch that resumes is enough.

@@ -24,7 +24,7 @@ use super::overdue::stuck_connections;
 use super::verdict::{Findings, MAX_STUCK};
 use super::{Activity, Assume, Evidence, FaultHistory, MARGIN, Pace, Trace, ms};
 use crate::drill::spec::{Demand, Effect, Limits};
-use crate::inject::Flow;
+use crate::inject::{Exchange, Flow};
 use crate::record::outcome::{CheckKind, Outcome};
 use crate::record::{EtcdRound, EvidenceKind, MemberRoles, RoundReport, RoundResult};
 
@@ -186,10 +186,10 @@ impl<'a> Case<'a> {
         })
     }
 
-    /// For each exchange with a member in this time, whether that member is a victim.
-    fn contacts(self, flow: Flow, during: Range<Duration>) -> impl Iterator<Item = bool> {
+    /// The exchanges with members in this time. Those with a victim have `is_peer` set.
+    fn contacts(self, flow: Flow, during: Range<Duration>) -> impl Iterator<Item = Exchange> {
         let exchanges = self.evidence.sockets.exchanges(flow);
-        exchanges.filter(move |timed| during.contains(&timed.before)).map(|timed| timed.exchange.is_peer)
+        exchanges.filter(move |timed| during.contains(&timed.before)).map(|timed| timed.exchange)
     }
 
     /// The connections that the service has held throughout to a member that it had to leave. Each may be a watch.
@@ -223,6 +223,6 @@ impl<'a> Case<'a> {
         if self.round.demand != Demand::Recovery || self.round.limits.allows_offline {
             return Some(working);
         }
-        Some(working.max(self.evidence.since_recovery_start(rules::first_data_after_heal(self)?)))
+        Some(working.max(self.evidence.since_recovery_start(rules::first_data_after(self, self.round.fault.ended())?)))
     }
 }

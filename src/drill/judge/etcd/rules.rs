@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{Case, FailedCheck, Recording, causes, counts, doubts};
 use crate::drill::judge::overdue::describe;
 use crate::drill::judge::stalls::{Stall, Stalled};
-use crate::drill::judge::{Assume, Evidence, FaultHistory, Pace, Streak};
+use crate::drill::judge::{Assume, Evidence, FaultHistory, MARGIN, Pace, Streak};
 use crate::drill::spec::Demand;
 use crate::inject::Flow;
 use crate::record::outcome::{Breach, Lapse, Moment, Outcome};
@@ -109,7 +109,7 @@ pub(super) fn waits_for_victim(case: Case, threshold: Duration) -> Vec<Range<Dur
     waits.extend(trace.operations().iter().map(|one| one.start.max(fault.injected)..one.end.unwrap_or(end).min(end)));
 
     waits.retain(|wait| trace.elapsed(wait.start, wait.end, assume) > threshold);
-    waits.retain(|wait| case.contacts(Flow::Sent, wait.clone()).any(|is_victim| is_victim));
+    waits.retain(|wait| case.contacts(Flow::Sent, wait.clone()).any(|exchange| exchange.is_peer));
     waits.sort_by_key(|wait| wait.end);
     waits.dedup_by(|later, earlier| later.start < earlier.end);
     waits
@@ -122,7 +122,7 @@ pub(super) fn stuck(case: Case<'_>) -> Vec<Stall<'_>> {
     case.evidence.limits_during_fault().overdue(&stalls)
 }
 
-/// All that waits under the failure, and must not wait for ever.
+/// The requests and connections that wait under the failure. A new connection counts only if it carries a request.
 pub(super) fn stalls(case @ Case { round, evidence }: Case<'_>) -> Vec<Stall<'_>> {
     if round.demand == Demand::Recovery {
         return Vec::new();
@@ -133,8 +133,8 @@ pub(super) fn stalls(case @ Case { round, evidence }: Case<'_>) -> Vec<Stall<'_>
         let Some(wait) = connection.waits.iter().rfind(|wait| wait.from < end) else { continue };
         let written: u64 = connection.transfers(Duration::ZERO, end).iter().map(|one| one.bytes_written).sum();
         let is_open = wait.until >= end.min(evidence.sockets.last_sample());
-        let stall =
-            Stall { subject: Stalled::Connection(connection), from: wait.from, until: wait.until.min(end), is_open };
+        let until = wait.from + evidence.trace.pauses.unpaused(wait.from, wait.until.min(end));
+        let stall = Stall { subject: Stalled::Connection(connection), from: wait.from, until, is_open };
         if is_new(case, &stall) && written > PREFACE_BYTES {
             stalls.push(stall);
         }
@@ -168,7 +168,8 @@ pub(super) fn not_recovered(case @ Case { evidence, .. }: Case) -> Option<Outcom
     let after = time_until_working(case);
     let lapse = if after > limit {
         let last_error = evidence.trace.last_error().filter(|(at, _)| *at > healed);
-        Lapse::NotWorking { after, last_error: last_error.map(|(_, message)| message.to_owned()) }
+        let last_success = evidence.trace.successes().next_back().and_then(|at| at.checked_sub(healed));
+        Lapse::NotWorking { after, last_success, last_error: last_error.map(|(_, message)| message.to_owned()) }
     } else if case.round.demand != Demand::Recovery && evidence.longest_gap() > case.limit() {
         Lapse::Gap { length: evidence.longest_gap(), limit: case.limit() }
     } else {
@@ -183,8 +184,10 @@ pub(super) fn not_reconnected(case @ Case { round, evidence }: Case) -> Option<O
     if round.demand != Demand::Recovery {
         limit = limit.max(case.limit());
     }
-    let until = first_data_after_heal(case).unwrap_or(round.fault.end);
-    let is_late = evidence.trace.elapsed(round.fault.healed?, until, evidence.assume) > limit;
+    let is_late = [round.fault.healed?, end_of_errors(case)].into_iter().any(|since| {
+        let until = first_data_after(case, since).unwrap_or(round.fault.end);
+        evidence.trace.elapsed(since, until, evidence.assume) > limit
+    });
     is_late.then(|| Outcome::NotRecovered { lapse: Lapse::NoData, limit, cause: causes::of_failed_recovery(case) })
 }
 
@@ -204,8 +207,15 @@ pub(super) fn time_until_working(case: Case) -> Duration {
     trace.elapsed(fault.ended(), streak.map_or(fault.end, |streak| streak.first), assume)
 }
 
-pub(super) fn first_data_after_heal(Case { evidence, .. }: Case) -> Option<Duration> {
-    evidence.sockets.exchanges(Flow::Received).map(|timed| timed.before).find(|at| *at > evidence.fault.ended())
+/// The heal, or the last error after it. Earlier data proves nothing, because that error may have made the service give
+/// up etcd.
+pub(super) fn end_of_errors(Case { evidence, .. }: Case) -> Duration {
+    let last_error = evidence.trace.last_error().map_or(Duration::ZERO, |(at, _)| at + MARGIN);
+    last_error.max(evidence.fault.ended())
+}
+
+pub(super) fn first_data_after(Case { evidence, .. }: Case, since: Duration) -> Option<Duration> {
+    evidence.sockets.exchanges(Flow::Received).map(|timed| timed.before).find(|at| *at > since)
 }
 
 pub(super) fn stalls_after_heal(case: Case<'_>) -> Vec<Stall<'_>> {

@@ -7,7 +7,6 @@ use super::{Case, Recording, counts, doubts, rules};
 use crate::drill::judge::gaps::have_stopped;
 use crate::drill::judge::{Assume, Evidence, MARGIN};
 use crate::drill::spec::Demand;
-use crate::linux::netlink::sockets::TcpState;
 
 /// Errors and long waits have not stopped unless there has been none for this long.
 const QUIET: Duration = Duration::from_secs(5);
@@ -41,7 +40,7 @@ impl Recording {
 
 /// Whether something that was waiting at the end of `--down` still is.
 fn is_failure_undecided(case @ Case { round, evidence }: Case) -> bool {
-    let Evidence { trace, fault, sockets, .. } = evidence;
+    let Evidence { trace, fault, .. } = evidence;
     if trace.pauses.unpaused(fault.active, fault.end) < fault.least_observation() {
         return true;
     }
@@ -49,13 +48,12 @@ fn is_failure_undecided(case @ Case { round, evidence }: Case) -> bool {
         return false;
     }
 
-    let is_pending =
-        |since| since <= fault.planned_end && trace.pauses.unpaused(since, fault.end) <= case.limit() + MARGIN;
-    let awaits_success = trace.successes().next_back() <= Some(fault.planned_end);
-    let awaits_data = is_pending(case.data_from_healthy().next_back().map_or(fault.active, |timed| timed.before));
+    let awaits_success = !trace.successes().any(|at| at > fault.planned_end);
+    let last_data = case.data_from_healthy().next_back().map_or(fault.active, |timed| timed.before);
+    let awaits_data =
+        last_data <= fault.planned_end && trace.pauses.unpaused(last_data, fault.end) <= case.limit() + MARGIN;
     let awaits_reply = rules::stalls(case).iter().any(|stall| stall.is_open && stall.from <= fault.planned_end);
-    let awaits_connect =
-        sockets.open_connections().any(|one| one.last.tcp.state == TcpState::SynSent && is_pending(one.first_seen));
+    let awaits_connect = doubts::longest_pending_connect(case).is_some_and(|time| time <= doubts::connect_limit(case));
     awaits_success
         || awaits_data
         || awaits_reply
@@ -83,7 +81,7 @@ fn is_recovery_undecided(case @ Case { round, evidence }: Case) -> bool {
 
     let has_time = trace.pauses.unpaused(fault.ended(), fault.end) <= round.limits.for_recovery();
     let awaits_watch = has_time && round.demand == Demand::Recovery && doubts::has_lost_watch_on_shared_cluster(case);
-    let awaits_data = rules::first_data_after_heal(case).is_none();
+    let awaits_data = rules::first_data_after(case, rules::end_of_errors(case)).is_none();
     let awaits_reply = rules::stalls_after_heal(case).iter().any(|stall| stall.is_open);
     !is_steady || awaits_watch || awaits_data || awaits_reply || counts::are_undecided(round)
 }

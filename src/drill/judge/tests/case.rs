@@ -305,6 +305,7 @@ fn state(port: u16, server: &str, steps: &[(u64, Tcp)], now: u64) -> Option<Peer
     for (_, step) in steps.iter().filter(|(at, _)| *at <= now) {
         tcp.state = if matches!(step, Tcp::Connect) { TcpState::SynSent } else { TcpState::Established };
         match *step {
+            Tcp::Connect if steps.len() == 1 => tcp.timer = Some((TcpTimer::Retransmission, ms(END - now))),
             Tcp::Connect => {}
             Tcp::Write => write(&mut tcp, 1),
             Tcp::Request => {

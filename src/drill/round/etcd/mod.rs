@@ -49,7 +49,7 @@ struct State<'a> {
     /// The private lab's counts before the first fault.
     counts: Option<Counts>,
     usage: Usage,
-    /// The members from which the service has failed over, each with the time.
+    /// The members that the service has left during their failure, each with the time of the heal.
     left: BTreeMap<String, Instant>,
     /// When the members last returned from a failure.
     disturbed: Instant,
@@ -184,14 +184,15 @@ impl Turn<'_, '_> {
 
         let details = report.etcd.get_or_insert_default();
         details.log = self.execution.context.record.is_saved().then_some(log);
-        match details.outcome {
-            Outcome::ServiceDown { .. } => self.state.service = Condition::Lost,
-            Outcome::WatchesMissing(_) | Outcome::KeysMissing(_) => self.state.service = Condition::Damaged,
-            _ if report.recovery_ms.is_none() || report.result == RoundResult::Failed => {
-                self.state.service = Condition::Damaged
+        let has_not_recovered = report.packets.is_some() && report.recovery_ms.is_none();
+        self.state.service = match details.outcome {
+            Outcome::ServiceDown { .. } => Condition::Lost,
+            Outcome::WatchesMissing(_) | Outcome::KeysMissing(_) | Outcome::Unhealthy(_) | Outcome::Paused(_) => {
+                Condition::Damaged
             }
+            _ if has_not_recovered || report.result == RoundResult::Failed => Condition::Damaged,
             _ => return Ok(report),
-        }
+        };
         details.last_messages.extend(self.execution.client.log().messages.iter().flat_map(Messages::lines));
         Ok(report)
     }

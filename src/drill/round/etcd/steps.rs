@@ -156,6 +156,7 @@ impl Turn<'_, '_> {
         let successor =
             others.min_by_key(|member| self.state.turns.pending.contains(member)).context("no other member")?;
 
+        self.state.previous = self.plan.name;
         self.execution.phase(&format!("moving the leadership from {leader} to {successor}"));
         if let Err(error) =
             self.execution.while_polling(|| etcd.member(&leader)?.move_leader_to(&etcd.member(&successor)?))
@@ -167,8 +168,7 @@ impl Turn<'_, '_> {
 
         let moved = self.execution.client.now();
         let census = self.state.census;
-        self.execution.wait(|log, now| are_leases_renewed(&census.since(log.start), moved, now))?;
-        self.wait_for_steady_cluster().map(drop)
+        self.execution.wait(|log, now| are_leases_renewed(&census.since(log.start), moved, now))
     }
 
     fn await_quorum(&mut self) -> Result<Instant> {

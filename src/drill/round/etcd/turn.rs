@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use super::usage::connected;
 use super::{Stop, Turn, is_harmless_miss};
 use crate::drill::judge::FaultHistory;
 use crate::drill::judge::etcd::{BeforeFailure, Observations, Recording};
@@ -83,10 +84,10 @@ impl Turn<'_, '_> {
     }
 
     fn require_steady_start(&mut self, victims: &[String], working_since: Duration) -> Result<(), Stop> {
+        let leader = self.wait_for_steady_cluster()?.ok_or(Stop::Retry)?;
         self.require_no_late_damage(working_since)?;
         let has_error = self.execution.client.log().trace.first_error(working_since).is_some();
-        let victim_leads = self.state.health.leader().is_some_and(|leader| victims.contains(&leader));
-        let has_wrong_leader = if victim_leads {
+        let has_wrong_leader = if victims.contains(&leader) {
             self.plan.begin.contains(&Step::MoveLeader)
         } else {
             self.plan.victims == Victims::Leader
@@ -119,6 +120,13 @@ impl Turn<'_, '_> {
             self.execution.context.record.note(format!("etcd may count watches that have ended: {error:#}"));
         }
 
+        let connected = connected(etcd, &self.execution.client.log());
+        for member in &round.before.roles.members_in_use {
+            if victims.contains(member) && !connected.contains(member) {
+                self.state.left.insert(member.clone(), Instant::now());
+            }
+        }
+
         for &step in self.plan.end {
             round.fault.healed = Some(self.execute(step, victims, None)?);
         }
@@ -133,7 +141,8 @@ impl Turn<'_, '_> {
     }
 
     fn await_recovery(&mut self, round: &mut Recording) -> Result<()> {
-        let last_plan = self.execution.drill.etcd.as_ref().and_then(|options| options.plans.last());
+        let mut plans = self.execution.drill.etcd.iter().flat_map(|options| &options.plans);
+        let last_plan = plans.rfind(|plan| self.state.etcd.check_needs(plan).is_ok());
         if last_plan.is_some_and(|plan| plan.name == self.plan.name) && self.state.turns.pending.is_empty() {
             // No later round would notice damage that appears soon after this one.
             round.pace.settle += round.limits.for_gaps();
@@ -162,6 +171,9 @@ impl Turn<'_, '_> {
                 self.follow_cluster(round);
             }
             self.update_checks(round);
+            if self.execution.client.last_poll < round.fault.planned_end {
+                continue;
+            }
 
             let log = self.execution.client.log();
             round.fault.end = self.execution.client.last_poll;

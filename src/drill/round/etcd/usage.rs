@@ -77,7 +77,7 @@ impl Usage {
     }
 }
 
-fn connected(etcd: &Etcd, log: &Log) -> Vec<String> {
+pub(super) fn connected(etcd: &Etcd, log: &Log) -> Vec<String> {
     let endpoints = log.sockets.connected_peers();
     let mut members = etcd.names();
     members.retain(|member| endpoints.iter().any(|endpoint| etcd.name_at(*endpoint) == Some(member)));

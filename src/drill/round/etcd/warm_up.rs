@@ -36,7 +36,7 @@ impl Turn<'_, '_> {
         Ok(working_since)
     }
 
-    /// Returns its leader.
+    /// Returns the leader, or `None` after `--timeout`.
     pub(super) fn wait_for_steady_cluster(&mut self) -> Result<Option<String>> {
         let State { health, disturbed, .. } = *self.state;
         let deadline = self.execution.client.now() + self.execution.drill.limits.timeout;
@@ -81,7 +81,7 @@ impl Turn<'_, '_> {
             self.state.left.clear();
             if let Some(since) = self.wait_until_sound(drill.limits.timeout)? {
                 if !self.wait_for_counts(limit)? {
-                    // The service has created them only at its first start.
+                    // The service has created some keys or watches only at its first start.
                     self.state.counts = None;
                 }
                 return Ok(since);
@@ -132,7 +132,8 @@ impl Turn<'_, '_> {
         let mut is_complete = self.execution.drill.limits.allows_offline;
         self.execution.wait(|_, now| {
             let found = census.lowest(Duration::ZERO).unwrap_or_default();
-            is_complete |= found.watches >= expected.watches && found.keys >= expected.keys;
+            is_complete |= found.watches >= expected.watches
+                && found.keys.unwrap_or_default() >= expected.keys.unwrap_or_default();
             is_complete || now > deadline
         })?;
         Ok(is_complete)
@@ -202,12 +203,15 @@ impl Turn<'_, '_> {
         Ok(roles)
     }
 
-    /// The counts before the first fault. Later ones include other clients' or what faults have left behind, so they
-    /// show only that there must be at least one.
+    /// The private lab's counts before the first fault. Other counts may include other clients or the remains of a
+    /// fault, so they show only that the service must have at least one watch or key.
     fn expected_counts(&mut self) -> Result<Counts, Stop> {
-        let recent = self.state.census.lowest(BASELINE);
+        let census = self.state.census;
         if self.state.etcd.is_private() && self.state.counts.is_none() {
-            let first = self.state.counts.insert(recent.ok_or(Stop::Retry)?);
+            let deadline = self.execution.client.now() + self.execution.drill.limits.timeout;
+            self.execution.wait(|_, now| census.lowest(BASELINE).is_some() || now > deadline)?;
+            self.state.counts = census.lowest(BASELINE);
+            let first = self.state.counts.ok_or(Outcome::Unhealthy("cannot read the members' metrics".into()))?;
             if first.keys.is_none() {
                 self.execution
                     .context
@@ -216,8 +220,10 @@ impl Turn<'_, '_> {
             }
         }
         let first = self.state.counts.unwrap_or_default();
-        let recent = recent.unwrap_or_default();
-        Ok(Counts { watches: first.watches.max(recent.watches.min(1)), keys: first.keys.max(recent.keys.min(Some(1))) })
+        let recent = census.lowest(BASELINE).unwrap_or_default();
+        let watches = first.watches.max(recent.watches.min(1));
+        let keys = first.keys.map(|keys| keys.max(recent.keys.unwrap_or_default().min(1)));
+        Ok(Counts { watches, keys })
     }
 }
 

@@ -46,7 +46,7 @@ test_one_command_runs_the_service_in_a_lab_as_the_caller_and_removes_the_lab() {
   sudoers 'ALL ALL=(ALL) NOPASSWD: ALL'
   # A nodes file that is only found does not name the cluster.
   echo 'nodes.a = { addresses = ["10.9.9.9"], check = "etcd" }' >playdead.toml
-  ends 0 as_tester sudo "$PLAYDEAD" drill --etcd --max-gap 6s --down 6s --kinds dead-process --request ./works.sh --out record \
+  ends 0 as_tester sudo "$PLAYDEAD" drill --etcd --down 9s --kinds dead-process --request ./works.sh --out record \
     --when-alone false -- sh -c 'echo "$(id -u) $ETCD_ENDPOINTS $ETCDCTL_ENDPOINTS"; exec ./agent.py'
   says 'the service' 'EACH SECOND' 'ok, failover after' '--when-alone does not run' '[1/1, about 1 min left]' \
     'drill: passed; not run: hung-process, ' 'all-restart, --always, --when-alone ['

@@ -130,6 +130,10 @@ impl Log {
         self.trace.add(if is_command { at } else { self.start.elapsed() }, observed);
     }
 
+    pub(in crate::drill) fn last_messages(&self) -> Vec<String> {
+        self.messages.iter().flat_map(Messages::lines).map(message).collect()
+    }
+
     pub(in crate::drill) fn last_success(&self) -> Option<String> {
         self.last_success.as_deref().map(message)
     }

@@ -47,8 +47,8 @@ impl Messages {
         self.recent.back().cloned()
     }
 
-    pub(in crate::drill) fn lines(&self) -> Vec<String> {
-        self.recent.iter().map(|line| super::log::message(line)).collect()
+    pub(super) fn lines(&self) -> impl Iterator<Item = &str> {
+        self.recent.iter().map(String::as_str)
     }
 }
 

@@ -120,7 +120,7 @@ pub(crate) enum Breach {
 pub(crate) enum Lapse {
     NotWorking { after: Duration, last_success: Option<Duration>, last_error: Option<String> },
     Gap { length: Duration, limit: Duration },
-    NoData,
+    NoData { limit: Duration },
     Stuck(String),
 }
 

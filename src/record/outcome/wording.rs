@@ -4,7 +4,6 @@ use std::fmt;
 use std::time::Duration;
 
 use super::{Breach, CacheSign, Cause, CheckKind, Lapse, Moment, Outcome, Shortage};
-use crate::fault::time::text;
 
 const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits until the service shows it";
 const OWN_CLOCK: &str = "time the lease locally; if it cannot be renewed, release its locks before it expires, and \
@@ -84,13 +83,13 @@ impl Outcome {
             Self::EndlessConnect(time) => summary("a connect did not time out")
                 .reason(format!(
                     "a connect to {victims} waited for {}, and may block a part of the service",
-                    text(*time)
+                    seconds(*time)
                 ))
                 .hint("set a connect timeout; if no work waits for this connect, add --stuck-within 3m"),
             Self::CheckNotRun(check) => summary("a check did not run")
                 .reason(format!("{} gave no result while it had to succeed", check.option())),
             Self::Paused(time) => summary("drill itself was paused")
-                .reason(format!("drill itself was paused for {}, which could have decided this round", text(*time)))
+                .reason(format!("drill itself was paused for {}, which could have decided this round", seconds(*time)))
                 .hint("drill was stopped or the machine is overloaded; repeat the round with --kinds"),
 
             Self::Unavailable(reason) => summary("not possible with this cluster").reason(reason),
@@ -107,7 +106,7 @@ impl Outcome {
             Self::EtcdUnused { window, contacts } => summary("the service does not use etcd")
                 .reason(format!(
                     "the service had no connection to any member for {}{}",
-                    text(*window),
+                    seconds(*window),
                     suffix("; ", contacts.as_ref())
                 ))
                 .hint(WRITE_AND_WAIT),
@@ -125,8 +124,8 @@ impl Outcome {
 impl fmt::Display for Moment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::IntoFailure(time) => write!(f, "{} into the failure", text(time)),
-            Self::AfterHeal(time) => write!(f, "{} after the heal", text(time)),
+            Self::IntoFailure(time) => write!(f, "{} into the failure", seconds(time)),
+            Self::AfterHeal(time) => write!(f, "{} after the heal", seconds(time)),
         }
     }
 }
@@ -157,13 +156,13 @@ fn breach_reason(breach: &Breach, limit: Duration, victims: &str) -> Option<Stri
     let reason = match breach {
         Breach::Gap(gap) => format!("had no success for {:.2} s (--max-gap {limit:?})", gap.as_secs_f64()),
         Breach::LateError { after, message, .. } => {
-            format!("still had an error after {} (--max-gap {limit:?}): {message}", text(*after))
+            format!("still had an error after {} (--max-gap {limit:?}): {message}", seconds(*after))
         }
         Breach::LongWaits { count, threshold, last_end } => format!(
             "waited {count} times for over {} after contacting {victims}, the last time until {} into the failure \
              (--max-gap {limit:?})",
-            text(*threshold),
-            text(*last_end)
+            seconds(*threshold),
+            seconds(*last_end)
         ),
         Breach::Stuck => return None,
     };
@@ -174,23 +173,25 @@ fn lapse_reason(lapse: &Lapse, limit: Duration) -> String {
     match lapse {
         Lapse::NotWorking { after, last_success: Some(success), last_error } if success < after => {
             let error = suffix("; last error: ", last_error.as_ref());
-            format!("worked {} after the heal, but no longer after {}{error}", text(*success), text(*after))
+            format!("worked {} after the heal, but no longer after {}{error}", seconds(*success), seconds(*after))
         }
         Lapse::NotWorking { after, last_error, .. } => {
             let error = suffix("; last error: ", last_error.as_ref());
-            format!("did not work {} after the heal (--recover-within {limit:?}){error}", text(*after))
+            format!("did not work {} after the heal (--recover-within {limit:?}){error}", seconds(*after))
         }
         Lapse::Gap { length, limit } => {
-            format!("after the heal, had no success for {} (--max-gap {limit:?})", text(*length))
+            format!("after the heal, had no success for {} (--max-gap {limit:?})", seconds(*length))
         }
-        Lapse::NoData => format!("kept answering, but received no data from etcd within {limit:?} of the heal"),
+        Lapse::NoData { limit } => {
+            format!("kept answering, but received no data from etcd within {limit:?} of the heal")
+        }
         Lapse::Stuck(stuck) => format!("after the heal, {stuck}"),
     }
 }
 
 fn cache_reason(sign: &CacheSign, victims: &str) -> String {
     let sign = match sign {
-        CacheSign::NoData(time) => format!("received no data from a healthy member for {}", text(*time)),
+        CacheSign::NoData(time) => format!("received no data from a healthy member for {}", seconds(*time)),
         CacheSign::NotMoved => format!("nothing shows that its work has moved away from {victims}"),
         CacheSign::LeftBehind(process) => format!("{process} received no data from a healthy member"),
     };
@@ -201,7 +202,7 @@ fn missing(Shortage { found, expected, length }: Shortage, what: &str) -> Wordin
     summary(format!("{} of {expected} {what} missing", expected - found)).reason(format!(
         "the number of {what} on healthy members fell from {expected} to {found} for {}, and --request did not \
          notice (--allow-offline accepts that)",
-        text(length)
+        seconds(length)
     ))
 }
 

@@ -3,17 +3,20 @@
 //! `UPDATE_EXPECT=1` rewrites the reports beside the recordings. The codes in this file change only by hand.
 
 use std::process::Command;
+use std::time::Duration;
 
 use expect_test::expect_file;
 
 use super::etcd_report::EtcdSummary;
 use crate::drill::{EtcdOptions, Plan, Recording};
+use crate::linux::process::tool::Tool;
 use crate::record::{RoundReport, RunResult};
 
 const DRILLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/etcd/drills");
 
 fn load(drill: &str) -> Vec<(String, Recording)> {
-    let output = Command::new("gzip").args(["-dc", &format!("{DRILLS}/{drill}.json.gz")]).output().unwrap();
+    let path = format!("{DRILLS}/{drill}.json.gz");
+    let output = Tool::new(Command::new("gzip").args(["-dc", &path]), Duration::from_secs(60)).run().unwrap();
     assert!(output.status.success(), "{output:?}");
     serde_json::Deserializer::from_slice(&output.stdout).into_iter().map(Result::unwrap).collect()
 }

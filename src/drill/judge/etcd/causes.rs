@@ -6,7 +6,7 @@ use crate::drill::judge::stalls::{Stall, Stalled};
 use crate::drill::judge::{Evidence, MARGIN};
 use crate::drill::spec::Effect;
 use crate::inject::Flow;
-use crate::record::outcome::{Breach, Cause, Outcome};
+use crate::record::outcome::{Breach, Cause, Lapse, Outcome};
 
 /// The size of an HTTP/2 ping: plain, with TLS 1.3, and with TLS 1.2.
 const PING_BYTES: [u64; 3] = [17, 39, 46];
@@ -43,7 +43,11 @@ pub(super) fn explain_disruption(case: Case, breach: Breach) -> Outcome {
     Outcome::Disrupted { breach, limit: case.limit(), cause: guess, late_failover, stuck }
 }
 
-pub(super) fn of_failed_recovery(case: Case) -> Cause {
+pub(super) fn explain_lapse(case: Case, lapse: Lapse) -> Outcome {
+    Outcome::NotRecovered { lapse, limit: case.round.limits.for_recovery(), cause: of_failed_recovery(case) }
+}
+
+fn of_failed_recovery(case: Case) -> Cause {
     let fault = case.evidence.fault;
     let middle = (fault.ended() + fault.end) / 2;
     let has_traffic =

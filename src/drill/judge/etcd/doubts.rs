@@ -3,8 +3,6 @@
 //! Many requests never need etcd, such as a health check or a read from a cache. A round with such requests passes only
 //! if the service's own traffic has moved to another member.
 
-use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Case, Recording, counts, rules};
@@ -82,7 +80,7 @@ pub(super) fn about_successes(case @ Case { round, evidence }: Case) -> Option<O
     let sign = match evidence.longest_time_without(case.data_from_healthy(), fault.active) {
         None => CacheSign::NoData(fault.ended().saturating_sub(fault.active)),
         Some(time) if time > case.limit() + MARGIN => CacheSign::NoData(time),
-        Some(_) if has_reacted(evidence) || has_events(round) => return None,
+        Some(_) if has_reacted(evidence) || round.has_events() => return None,
         Some(time) if time > round.pace.stall() && !has_traffic_moved(case) => CacheSign::NotMoved,
         Some(_) => {
             let before = fault.working_since..fault.requested;
@@ -90,7 +88,7 @@ pub(super) fn about_successes(case @ Case { round, evidence }: Case) -> Option<O
             CacheSign::LeftBehind(sockets.process_left_behind(
                 &round.before.failing,
                 &before,
-                &unusable(round),
+                &round.unusable(),
                 &round.working_time(),
             )?)
         }
@@ -101,7 +99,7 @@ pub(super) fn about_successes(case @ Case { round, evidence }: Case) -> Option<O
 /// The evidence for a failover if the requests do not need etcd. Data from a member that was in use anyway may be a
 /// lease or a ping, and a connection that stays with the victim may be a watch.
 fn has_traffic_moved(case @ Case { round, .. }: Case) -> bool {
-    if !case.must_move() || has_watch_moved(round) {
+    if !case.must_move() || round.has_watch_moved() {
         return true;
     }
     let unused = &round.before.unused;
@@ -150,7 +148,7 @@ pub(super) fn connect_limit(case: Case) -> Duration {
 /// Beside other clients, the counts show only that some watch is new. So one watch that resumes is enough.
 pub(super) fn has_lost_watch_on_shared_cluster(case @ Case { round, evidence }: Case) -> bool {
     let Recording { before, fault, .. } = round;
-    if !before.is_shared || has_events(round) {
+    if !before.is_shared || round.has_events() {
         return false;
     }
     let had_events = !before.roles.watched_members.is_empty()
@@ -162,16 +160,4 @@ pub(super) fn has_lost_watch_on_shared_cluster(case @ Case { round, evidence }: 
             .open_connections()
             .any(|one| one.first_seen <= fault.injected && one.last.tcp.is_established());
     had_events || (before.has_watch_on_victim && !may_have_survived && !counts::has_new_watch(round))
-}
-
-pub(super) fn has_watch_moved(round: &Recording) -> bool {
-    (round.before.has_watch_on_victim && counts::has_new_watch(round)) || has_events(round)
-}
-
-fn has_events(round: &Recording) -> bool {
-    round.seen.sockets.has_events(&round.working_time(), &unusable(round))
-}
-
-fn unusable(round: &Recording) -> BTreeSet<SocketAddr> {
-    if round.demand == Demand::Failover { round.before.failing.clone() } else { BTreeSet::new() }
 }

@@ -109,6 +109,18 @@ impl Recording {
         Case { round: self, evidence: Evidence { trace: &self.seen.trace, sockets, fault, pace, limits, assume } }
     }
 
+    fn has_watch_moved(&self) -> bool {
+        (self.before.has_watch_on_victim && counts::has_new_watch(self)) || self.has_events()
+    }
+
+    fn has_events(&self) -> bool {
+        self.seen.sockets.has_events(&self.working_time(), &self.unusable())
+    }
+
+    fn unusable(&self) -> BTreeSet<SocketAddr> {
+        if self.demand == Demand::Failover { self.before.failing.clone() } else { BTreeSet::new() }
+    }
+
     /// The time in which the service must show that it uses etcd: the failure, or the recovery from a total outage.
     fn working_time(&self) -> Range<Duration> {
         let fault = &self.fault;
@@ -121,10 +133,10 @@ impl<'a> Case<'a> {
         rules::exited(self)
             .or_else(|| rules::check_failed(self.round))
             .or_else(|| doubts::about_failure(self))
-            .or_else(|| rules::disrupted(self))
-            .or_else(|| rules::not_recovered(self))
+            .or_else(|| Some(causes::explain_disruption(self, rules::disrupted(self)?)))
+            .or_else(|| Some(causes::explain_lapse(self, rules::not_recovered(self)?)))
             .or_else(|| doubts::about_successes(self))
-            .or_else(|| rules::not_reconnected(self))
+            .or_else(|| Some(causes::explain_lapse(self, rules::not_reconnected(self)?)))
             .or_else(|| doubts::about_missing_parts(self))
             .unwrap_or_else(|| self.pass())
     }

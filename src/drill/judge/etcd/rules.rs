@@ -5,7 +5,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::{Case, FailedCheck, Recording, causes, counts, doubts};
+use super::{Case, FailedCheck, Recording, counts};
 use crate::drill::judge::overdue::describe;
 use crate::drill::judge::stalls::{Stall, Stalled};
 use crate::drill::judge::{Assume, Evidence, FaultHistory, MARGIN, Pace, Streak};
@@ -21,8 +21,11 @@ const RECONNECT_TIME: Duration = Duration::from_secs(21);
 const PREFACE_BYTES: u64 = 64;
 
 pub(super) fn is_any_broken(case: Case) -> bool {
-    let rules = [exited, disrupted, not_recovered, not_reconnected];
-    case.round.seen.failed_check.is_some() || rules.iter().any(|rule| rule(case).is_some())
+    exited(case).is_some()
+        || check_failed(case.round).is_some()
+        || disrupted(case).is_some()
+        || not_recovered(case).is_some()
+        || not_reconnected(case).is_some()
 }
 
 pub(super) fn exited(Case { evidence, .. }: Case) -> Option<Outcome> {
@@ -47,7 +50,7 @@ fn moment(fault: &FaultHistory, at: Duration) -> Moment {
 }
 
 /// The rules that apply while the service has a member left.
-pub(super) fn disrupted(case: Case) -> Option<Outcome> {
+pub(super) fn disrupted(case: Case) -> Option<Breach> {
     let breach = match case.round.demand {
         Demand::Failover => gap(case).or_else(|| late_error(case)).or_else(|| long_waits(case)),
         Demand::ShortGaps => gap(case),
@@ -57,7 +60,7 @@ pub(super) fn disrupted(case: Case) -> Option<Outcome> {
 
     // A request that drill stops at the limit breaks several rules, and a short pause must not choose among them.
     let whole_gap = gap(Case { evidence: case.evidence.assuming(Assume::Worst), ..case });
-    Some(causes::explain_disruption(case, whole_gap.unwrap_or(breach)))
+    Some(whole_gap.unwrap_or(breach))
 }
 
 fn gap(case: Case) -> Option<Breach> {
@@ -151,7 +154,7 @@ fn is_new(case: Case, stall: &Stall) -> bool {
 fn without_abandoned<'a>(case: Case, mut stalls: Vec<Stall<'a>>) -> Vec<Stall<'a>> {
     if case.round.effect.still_answers() {
         let FaultHistory { working_since, requested, .. } = case.round.fault;
-        let has_moved = doubts::has_watch_moved(case.round);
+        let has_moved = case.round.has_watch_moved();
         stalls.retain(|stall| match stall.connection() {
             Some(one) => {
                 !has_moved && case.evidence.is_stream(one) && one.has_frequent_events(working_since, requested)
@@ -162,7 +165,7 @@ fn without_abandoned<'a>(case: Case, mut stalls: Vec<Stall<'a>>) -> Vec<Stall<'a
     stalls
 }
 
-pub(super) fn not_recovered(case @ Case { evidence, .. }: Case) -> Option<Outcome> {
+pub(super) fn not_recovered(case @ Case { evidence, .. }: Case) -> Option<Lapse> {
     let healed = evidence.fault.healed?;
     let limit = evidence.limits.for_recovery();
     let after = time_until_working(case);
@@ -175,11 +178,11 @@ pub(super) fn not_recovered(case @ Case { evidence, .. }: Case) -> Option<Outcom
     } else {
         Lapse::Stuck(describe(&stuck_after_heal(case))?)
     };
-    Some(Outcome::NotRecovered { lapse, limit, cause: causes::of_failed_recovery(case) })
+    Some(lapse)
 }
 
 /// A service that only answers from its cache has not recovered either.
-pub(super) fn not_reconnected(case @ Case { round, evidence }: Case) -> Option<Outcome> {
+pub(super) fn not_reconnected(case @ Case { round, evidence }: Case) -> Option<Lapse> {
     let mut limit = evidence.limits.for_recovery();
     if round.demand != Demand::Recovery {
         limit = limit.max(case.limit());
@@ -188,7 +191,7 @@ pub(super) fn not_reconnected(case @ Case { round, evidence }: Case) -> Option<O
         let until = first_data_after(case, since).unwrap_or(round.fault.end);
         evidence.trace.elapsed(since, until, evidence.assume) > limit
     });
-    is_late.then(|| Outcome::NotRecovered { lapse: Lapse::NoData, limit, cause: causes::of_failed_recovery(case) })
+    is_late.then_some(Lapse::NoData { limit })
 }
 
 /// The successes since the heal that no error and no gap above the limit has followed.

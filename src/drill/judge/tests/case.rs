@@ -64,7 +64,7 @@ pub(super) struct Case {
     pub(super) bystander: Option<u64>,
     pub(super) limits: Limits,
     /// The other facts of a round of `--etcd`, in which both servers are members.
-    pub(super) etcd: Option<Recording>,
+    pub(super) etcd: Option<Box<Recording>>,
 }
 
 impl Case {
@@ -257,7 +257,7 @@ impl Case {
         self.fault.end = ms(now);
         self.fault.healed = self.fault.healed.filter(|healed| *healed < ms(now));
         self.events.retain(|(at, _)| *at <= now);
-        let mut round = self.etcd.take().unwrap();
+        let mut round = *self.etcd.take().unwrap();
         round.seen.censuses.retain(|(at, _)| *at <= ms(now));
         round.seen.trace = self.trace();
         round.seen.sockets = self.sockets_until(now);

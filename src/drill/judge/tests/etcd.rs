@@ -29,7 +29,7 @@ fn unaware(kind: &str) -> Case {
     // Under `Slow`, the peer provides the successes.
     let mut case = Case::empty(if plan.effect() == Effect::Flapping { DrillKind::Slow } else { DrillKind::DeadHost });
     case.limits.gap = Some(ms(5000));
-    case.etcd = Some(Recording {
+    case.etcd = Some(Box::new(Recording {
         demand: plan.demand,
         effect: plan.effect(),
         limits: case.limits,
@@ -38,7 +38,7 @@ fn unaware(kind: &str) -> Case {
         fault: case.fault.clone(),
         confirmed: Ok(ms(2010)),
         seen: Observations::default(),
-    });
+    }));
     case.ok(0..2000)
 }
 

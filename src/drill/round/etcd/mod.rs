@@ -20,7 +20,7 @@ use self::baseline::start_client;
 use self::usage::Usage;
 use super::{Execution, Shared, record_report, server_ports};
 use crate::cluster::Aliases;
-use crate::drill::client::{Client, Messages};
+use crate::drill::client::Client;
 use crate::drill::context::RoundContext;
 use crate::drill::etcd::{CensusLog, Etcd, HealthLog};
 use crate::drill::judge::Pace;
@@ -193,7 +193,7 @@ impl Turn<'_, '_> {
             _ if has_not_recovered || report.result == RoundResult::Failed => Condition::Damaged,
             _ => return Ok(report),
         };
-        details.last_messages.extend(self.execution.client.log().messages.iter().flat_map(Messages::lines));
+        details.last_messages = self.execution.client.log().last_messages();
         Ok(report)
     }
 

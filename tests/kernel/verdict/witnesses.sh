@@ -346,6 +346,19 @@ test_hush_counts_only_a_refusal_from_the_time_when_the_server_was_down() {
   release 0
 }
 
+# strace delays the first `socket` call of each thread, and thus one sample of the listeners.
+# tier: slow
+test_hush_sees_a_server_start_after_a_slow_sample() {
+  ip link set lo up
+  program '' client
+  program '' server
+
+  as='strace -fo trace -e trace=socket -e inject=socket:delay_exit=700ms:when=1' hold hush localhost:80
+  tell server "wait(1); s = bind('127.0.0.1', socket.SOCK_STREAM); wait(3)"
+  tell client "contact('::1', socket.SOCK_STREAM)"
+  is_untested
+}
+
 test_hush_passes_a_reply_that_shares_its_segment_with_the_fin() {
   client_and_server
   reply() {

@@ -19,7 +19,8 @@ use crate::linux::snapshot::{Snapshot, WantedPeer};
 use crate::linux::thread::{self, lock};
 
 const INTERVAL: Duration = Duration::from_millis(20);
-/// The pause after a slow sample is this many times as long as the sample, which bounds the thread's CPU usage.
+/// A pause is at least this many times as long as the fastest sample, which bounds the thread's CPU usage. A slower sample
+/// has probably waited for the CPU, and a long pause would hide whether a refusal came before or after the server's stop.
 const PAUSE_FACTOR: u32 = 10;
 
 /// Dropping it ends the thread.
@@ -41,7 +42,9 @@ impl ServerWatch {
         let others = namespaces_of_servers(fault, target, start)?;
         let target = target.ns()?.try_clone()?;
         let sampler = Arc::new(Sampler { fault: fault.clone(), target, others, history: Mutex::default() });
+        let began = Instant::now();
         sampler.sample()?;
+        let mut fastest = began.elapsed();
 
         let (stop, stopped) = channel();
         let shared = Arc::clone(&sampler);
@@ -52,7 +55,8 @@ impl ServerWatch {
                 if let Err(error) = shared.sample() {
                     log::debug!("cannot list the listening sockets: {error:#}");
                 }
-                pause = INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
+                fastest = fastest.min(began.elapsed());
+                pause = INTERVAL.max(fastest * PAUSE_FACTOR);
             }
         })?;
         Ok(Self { sampler, _stop: stop })

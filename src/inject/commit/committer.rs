@@ -37,7 +37,7 @@ pub(super) struct NetnsTransaction {
 
 #[derive(Clone, Copy)]
 pub(super) struct Committed {
-    pub(super) took: Duration,
+    pub(super) began: Instant,
     pub(super) at: Instant,
 }
 
@@ -51,7 +51,7 @@ impl NetnsTransaction {
                 return Err(with_target_context(planned, error));
             }
         }
-        Ok(Committed { took: start.elapsed(), at: Instant::now() })
+        Ok(Committed { began: start, at: Instant::now() })
     }
 }
 

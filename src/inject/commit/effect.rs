@@ -3,6 +3,8 @@
 //! The search for witnesses must see the connections before the fault closes them, and the leak check must not see the
 //! closes. A [`LocalFault`] leaves this module only with its search started.
 
+use std::time::Instant;
+
 use anyhow::{Context, Result};
 
 use super::connections;
@@ -17,14 +19,16 @@ pub(in crate::inject) struct CommittedRules {
     pub(super) fault: LocalFault,
     /// One for each part.
     pub(super) before_commit: Vec<BeforeCommit>,
+    /// No rule was active before this time.
+    pub(super) began: Instant,
 }
 
 impl CommittedRules {
     /// For a flap, which closes connections and checks for leaks in each of its active phases.
     pub(in crate::inject) fn leave_inactive(self) -> LocalFault {
-        let Self { mut fault, before_commit } = self;
+        let Self { mut fault, before_commit, began } = self;
         for (part, before) in fault.parts.iter_mut().zip(before_commit) {
-            part.witnesses = before.start_search(&part.plan, &Surroundings::of(&part.plan), Activity::Flapping);
+            part.witnesses = before.start_search(&part.plan, &Surroundings::of(&part.plan), Activity::Flapping, began);
         }
         fault
     }
@@ -34,7 +38,7 @@ impl CommittedRules {
         self.fault.or_roll_back(|fault| {
             for (part, before) in fault.parts.iter_mut().zip(self.before_commit) {
                 let surroundings = Surroundings::of(&part.plan);
-                part.witnesses = before.start_search(&part.plan, &surroundings, Activity::Steady);
+                part.witnesses = before.start_search(&part.plan, &surroundings, Activity::Steady, self.began);
                 // The leak baseline must follow the closes. Without any, it can share the list of sockets.
                 if !connections::closes_any(&part.plan.fault) {
                     part.leaks.start(&part.plan, &surroundings);

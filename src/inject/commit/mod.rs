@@ -11,7 +11,7 @@ pub(super) mod local_fault;
 pub(super) mod takeover;
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result};
 
@@ -219,6 +219,7 @@ fn into_committed_rules(
     let mut parts = Vec::new();
     let mut before_commit = Vec::new();
     let mut times = Vec::new();
+    let mut began = Instant::now();
     for (index, (((plan, nft), reading), transaction)) in plans.into_iter().zip(readings).zip(transactions).enumerate()
     {
         let Some(transaction) = transaction else { continue };
@@ -226,17 +227,18 @@ fn into_committed_rules(
 
         let mut replaced = transaction.replaced;
         takeover.list_released(index, &mut replaced);
-        let took = transaction.took + committed.took;
+        let took = transaction.took + (committed.at - committed.began);
         log::debug!("committed {} {} ({took:.1?})", plan.fault.name, in_place(&plan.place.label));
 
         parts.push(LocalPart::new(plan, nft, replaced, took));
         before_commit.push(reading);
         times.push(committed.at);
+        began = began.min(committed.began);
     }
 
     let first_commit = times.iter().min().copied();
     let last_commit = times.iter().max().copied();
     let spread = first_commit.zip(last_commit).map_or(Duration::ZERO, |(first, last)| last - first);
     let fault = LocalFault { parts, spread, last_commit }.complete()?;
-    Ok(CommittedRules { fault, before_commit })
+    Ok(CommittedRules { fault, before_commit, began })
 }

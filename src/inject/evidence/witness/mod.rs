@@ -23,6 +23,7 @@ mod server_watch;
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
+use std::time::Instant;
 
 use anyhow::Result;
 
@@ -71,13 +72,14 @@ impl BeforeCommit {
         plan: &FaultPlan,
         surroundings: &Surroundings,
         activity: Activity,
+        commit_began: Instant,
     ) -> WitnessSearch {
         if !plan.has_rules() || !plan.fault.hit_check.is_judged() {
             return WitnessSearch::default();
         }
         let Self { stale_senders, written_before_wait } = self;
         let known = AtStart { activity, stale_senders, written_before_wait, ..AtStart::default() };
-        let started = read::start(plan, surroundings, known).map_err(|error| describe_failure(&error));
+        let started = read::start(plan, surroundings, known, commit_began).map_err(|error| describe_failure(&error));
         WitnessSearch { started: Mutex::new(Some(started)), found: Mutex::default() }
     }
 }

@@ -79,7 +79,12 @@ fn sockets_with_clients(plan: &FaultPlan, surroundings: &Surroundings) -> Result
 }
 
 /// `known` has the fields that were read before the commit.
-pub(super) fn start(plan: &FaultPlan, surroundings: &Surroundings, known: AtStart) -> Result<ActiveSearch> {
+pub(super) fn start(
+    plan: &FaultPlan,
+    surroundings: &Surroundings,
+    known: AtStart,
+    commit_began: Instant,
+) -> Result<ActiveSearch> {
     let fault = &plan.fault;
     let target = &surroundings.target;
     let own = NetNs::current()?;
@@ -89,6 +94,7 @@ pub(super) fn start(plan: &FaultPlan, surroundings: &Surroundings, known: AtStar
     let mut start = AtStart {
         is_behind_nat: plan.facts.translates,
         sockets,
+        listing_delay: commit_began.elapsed(),
         addresses: target.ips()?.into_iter().collect(),
         ..known
     };

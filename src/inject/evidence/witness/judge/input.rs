@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::finished::BeforeHeal;
 use super::flow::Flow;
@@ -35,6 +35,8 @@ pub(crate) struct AtStart {
     /// The written bytes of the sockets that lacked an ACK when the commit began to wait for ACKs.
     pub(crate) written_before_wait: HashMap<Flow, u64>,
     pub(crate) sockets: SocketTable,
+    /// From the start of the commit until the sockets were listed. On a busy machine, that can outlast an ACK's delay.
+    pub(crate) listing_delay: Duration,
     /// The open connections of programs to the peers, from the program's end.
     pub(crate) clients: BTreeMap<Flow, Inode>,
     /// The target's addresses.

@@ -358,7 +358,7 @@ impl Observations<'_> {
         }
         match self.start.sockets.get(flow) {
             Some(sender) => sender.unsent > 0,
-            None => !self.start.sockets.time_until_ack_from(flow.reversed()).is_zero(),
+            None => !self.start.sockets.time_until_ack_from(flow.reversed(), self.start.listing_delay).is_zero(),
         }
     }
 

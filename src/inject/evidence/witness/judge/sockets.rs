@@ -177,17 +177,17 @@ impl SocketTable {
             }
             // The sender's socket would show exactly whether an ACK is missing.
             if self.get(flow.reversed()).is_none() {
-                longest = longest.max(self.time_until_ack_from(flow));
+                longest = longest.max(self.time_until_ack_from(flow, Duration::ZERO));
             }
         }
         longest
     }
 
-    /// How much longer the socket that sends the flow may delay an ACK.
-    pub(super) fn time_until_ack_from(&self, flow: Flow) -> Duration {
+    /// How much longer the socket that sends the flow could delay an ACK, counted from this long before the listing.
+    pub(super) fn time_until_ack_from(&self, flow: Flow, before_listing: Duration) -> Duration {
         match self.writable(flow) {
             Some(socket) if socket.received > 0 => {
-                ACK_DELAY.saturating_sub(Duration::from_millis(socket.ms_since_received.into()))
+                (ACK_DELAY + before_listing).saturating_sub(Duration::from_millis(socket.ms_since_received.into()))
             }
             _ => Duration::ZERO,
         }

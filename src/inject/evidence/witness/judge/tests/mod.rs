@@ -192,6 +192,15 @@ fn data_is_a_hit_unless_it_may_be_older_than_the_fault() {
             "client",
         ),
         (
+            "the same, but the ACK was still due at the commit",
+            dead_host()
+                .hits_are_optional()
+                .throughout(has_acknowledged)
+                .data(FROM_SERVER)
+                .with(|case| case.start.listing_delay = std::time::Duration::from_millis(1)),
+            NONE,
+        ),
+        (
             "the first data for the client",
             dead_host().hits_are_optional().throughout(client()).data(FROM_SERVER),
             "client",

@@ -72,7 +72,7 @@ pub(crate) struct RoundReport {
     pub(crate) missing_evidence: Option<String>,
     /// The other programs that counted as part of the client.
     pub(crate) followed: Vec<String>,
-    /// Only with `--scope`.
+    /// Only with `--scope` or `--etcd`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) contacted: Option<Value>,
     #[serde(flatten)]

@@ -129,6 +129,7 @@ test_a_hung_member_renews_no_lease_and_causes_no_election() {
   drill 3 --etcd --down 13s --kinds hung-process "${checks[@]}" -- sh -c '
     etcdctl move-leader "$(etcdctl member list | grep ", etcd1," | cut -d, -f1)" && exec ./variants.py WaitsForRenewal'
   holds '.rounds[1] | .code == "check-failed" and .failed_check == "--always"'
+  holds '.rounds[1].contacted | any(. == {endpoint: "10.77.0.11:2379", proto: "tcp"})'
   grep -q 'moving the leadership from etcd1' drill.log
 }
 

@@ -19,9 +19,13 @@ pub(super) fn have_stopped(errors: &[Duration], least: Duration, now: Duration) 
 impl Evidence<'_> {
     /// The longest time without a success, from the last one before the fault to the end of the round.
     pub(super) fn longest_gap(&self) -> Duration {
+        self.longest_gap_until(self.fault.end)
+    }
+
+    pub(super) fn longest_gap_until(&self, end: Duration) -> Duration {
         let injected = self.fault.injected;
         let last_success = self.trace.successes().rfind(|at| *at < injected).unwrap_or(injected);
-        self.trace.longest_gap(last_success, self.fault.end, self.assume)
+        self.trace.longest_gap(last_success, end, self.assume)
     }
 
     /// An earlier success may report an operation that was complete before the injection.

@@ -109,6 +109,14 @@ impl Recording {
         Case { round: self, evidence: Evidence { trace: &self.seen.trace, sockets, fault, pace, limits, assume } }
     }
 
+    /// Where the service sent packets during the failure, for a round without a scope's rules to record that.
+    fn contacted(&self) -> serde_json::Value {
+        let failure = self.fault.injected..self.fault.ended();
+        let sent = self.seen.sockets.exchanges(Flow::Sent).filter(|timed| failure.contains(&timed.before));
+        let contacts: BTreeSet<_> = sent.map(|timed| timed.exchange.contact).collect();
+        serde_json::json!(contacts)
+    }
+
     fn has_watch_moved(&self) -> bool {
         (self.before.has_watch_on_victim && counts::has_new_watch(self)) || self.has_events()
     }
@@ -162,6 +170,7 @@ impl<'a> Case<'a> {
         report.recovery_ms = self.recovery_time().map(ms);
         report.recovery_successes =
             rules::recovery_streak(self).map(|streak| evidence.trace.count_successes(streak.first));
+        report.contacted.get_or_insert_with(|| self.round.contacted());
 
         if outcome.result() == RoundResult::Passed {
             report.moved_to = self.data_from_healthy().next_back().map(|timed| timed.exchange.contact.endpoint);

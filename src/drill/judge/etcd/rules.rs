@@ -64,9 +64,7 @@ pub(super) fn disrupted(case: Case) -> Option<Breach> {
 }
 
 fn gap(case: Case) -> Option<Breach> {
-    let Evidence { trace, fault, assume, .. } = case.evidence;
-    let start = trace.successes().rfind(|at| *at < fault.injected).unwrap_or(fault.injected);
-    let gap = trace.longest_gap(start, fault.ended(), assume);
+    let gap = case.evidence.longest_gap_until(case.round.fault.ended());
     (gap > case.limit()).then_some(Breach::Gap(gap))
 }
 
@@ -90,14 +88,19 @@ fn long_waits(case: Case) -> Option<Breach> {
     })
 }
 
+/// Uses the warm-up's median request, because one that was slow while the leadership moved must not excuse later waits.
 pub(super) fn long_wait(case: Case) -> Duration {
     let Evidence { trace, fault, pace, .. } = case.evidence;
-    let mut period = pace.period;
+    let mut lengths = Vec::new();
     for operation in trace.operations().iter().filter(|operation| operation.start >= fault.working_since) {
         if let Some(end) = operation.end.filter(|end| *end < fault.requested) {
-            period = period.max(end.saturating_sub(operation.start));
+            lengths.push(end.saturating_sub(operation.start));
         }
     }
+    lengths.sort();
+    let median = lengths.get(lengths.len().saturating_sub(1) / 2).copied().unwrap_or_default();
+
+    let period = pace.period.max(median);
     LONG_WAIT.max(case.limit() / 4).max(Pace { period, ..pace }.stall() * 2)
 }
 

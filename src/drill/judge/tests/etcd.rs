@@ -264,6 +264,19 @@ fn the_threshold_of_a_long_wait_grows_with_the_limit() {
 }
 
 #[test]
+fn slow_requests_in_the_warm_up_excuse_long_waits_only_if_they_are_usual() {
+    for (ends, code) in [([150, 150, 1900], "long-waits"), ([150, 1900, 1900], "ok")] {
+        let mut case = service("hung-process").flow(Sent, PEER, 2100..12_000).ok(2100..END);
+        case.fault.working_since = ms(50);
+        for end in ends {
+            case = case.operation(100, Some(end));
+        }
+        let report = case.operation(2100, Some(6600)).operation(7000, Some(11_500)).judge();
+        assert_eq!(report.etcd.unwrap().outcome.code(), code, "{ends:?}");
+    }
+}
+
+#[test]
 fn a_new_connection_is_stuck_only_with_a_request_and_after_the_time_that_grpc_takes() {
     for (bytes, closed, code) in [(100, END, "stuck"), (100, 24_000, "ok"), (33, END, "ok")] {
         let steps = [vec![(3900, Connect)], vec![(4000, Request); bytes], vec![(closed, Close)]].concat();

@@ -18,8 +18,6 @@ use crate::ops::{self, Executor, Injection, PrepareOptions, Prepared, Subject, S
 use crate::record::Record;
 use crate::recorded_run::faults::Faults;
 
-pub(super) const ETCDCTL_ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
-
 /// A drill that has at least one target.
 pub(crate) struct Setup {
     /// Its peers and targets may be roles.
@@ -106,8 +104,7 @@ impl Setup {
         // A pager would wait for a key.
         env.insert("PAGER".into(), "cat".into());
         if let Some(etcd) = &self.etcd {
-            env.insert("ETCD_ENDPOINTS".into(), etcd.endpoints_without(&[]));
-            env.insert(ETCDCTL_ENDPOINTS.into(), etcd.endpoints_without(&[]));
+            env.extend(etcd.environment());
         }
         Script { command: String::new(), env, directory: self.directory.clone(), via: None, as_caller: false }
     }

@@ -21,8 +21,8 @@ use anyhow::{Context, Result};
 pub(crate) use self::check::{check, list_etcd_rounds};
 use self::context::RoundContext;
 pub(crate) use self::context::Setup;
-pub(crate) use self::etcd::Etcd;
 use self::etcd::{CensusLog, HealthLog, take_censuses, watch_health};
+pub(crate) use self::etcd::{Etcd, LabConditions};
 #[cfg(test)]
 pub(crate) use self::judge::etcd::Recording;
 use self::round::{EtcdRounds, Shared};

@@ -9,6 +9,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Args, ValueEnum};
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
+use super::drill_lab::DrillLabArgs;
 use super::list::{List, ListParser, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use crate::drill::{DrillKind, Judge, Pattern, Plan, Request};
@@ -180,9 +181,8 @@ pub(crate) struct DrillArgs {
     /// the limit (15s, or --max-gap) until the heal. The service's lease should therefore be shorter than the limit.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
     pub(crate) when_alone: Option<String>,
-    /// etcd executable for the private lab [default: etcd from sudo's PATH].
-    #[arg(long, value_name = "PATH", requires = "etcd", help_heading = ETCD, hide_short_help = true)]
-    pub(crate) etcd_binary: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) lab: DrillLabArgs,
     /// Lines that are successes [default: stdout].
     ///
     /// The pattern applies to stdout and stderr, after colors are removed. Other lines on stdout are then ignored. A

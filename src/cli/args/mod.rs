@@ -7,6 +7,7 @@
 mod check;
 mod common;
 mod drill;
+mod drill_lab;
 mod fault;
 mod groups;
 mod kube;

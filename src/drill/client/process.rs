@@ -13,7 +13,7 @@ use super::log::{Printed, message};
 use super::output;
 use crate::cleanup::guard::{Guard, Script};
 use crate::cleanup::job::Job;
-use crate::drill::context::ETCDCTL_ENDPOINTS;
+use crate::drill::etcd::ETCDCTL_ENDPOINTS;
 use crate::drill::spec::{Patterns, Stream};
 use crate::error::Missing;
 use crate::id::ProcessId;

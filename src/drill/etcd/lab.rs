@@ -1,6 +1,6 @@
 //! The lab of one drill. Its own guard removes it even if drill is killed.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 
 use anyhow::Result;
@@ -14,6 +14,11 @@ const MEMBERS: u8 = 3;
 /// Without it, a member that returns from a partition forces an election, which would disturb the next round.
 const PRE_VOTE: &str = "--pre-vote=true";
 
+/// How the lab differs from the default. It applies to every round.
+pub(crate) struct LabConditions {
+    pub(crate) binary: Option<PathBuf>,
+}
+
 pub(super) struct PrivateLab {
     pub(super) name: String,
     pub(super) version: Option<String>,
@@ -23,7 +28,7 @@ pub(super) struct PrivateLab {
 }
 
 impl PrivateLab {
-    pub(super) fn start(binary: Option<&Path>) -> Result<Self> {
+    pub(super) fn start(conditions: &LabConditions) -> Result<Self> {
         let name = format!("{PRIVATE_PREFIX}{:08x}", fastrand::u32(..));
         let mut private = Self { name, version: None, guard: Guard::start()?, lock: None };
         private.guard.add(private.removal())?;
@@ -32,7 +37,7 @@ impl PrivateLab {
         let options = Options {
             layout: Layout::new(&private.name, MEMBERS, false)?,
             heartbeat: None,
-            etcd: binary.map(Path::to_owned),
+            etcd: conditions.binary.clone(),
             etcd_flags: vec![PRE_VOTE.into()],
         };
         let never = AtomicBool::new(false);

@@ -4,9 +4,8 @@ mod census;
 mod health;
 mod lab;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 pub(super) use self::census::{CensusLog, take_censuses};
 pub(super) use self::health::{HealthLog, watch_health};
+pub(crate) use self::lab::LabConditions;
 use self::lab::PrivateLab;
 use crate::cleanup::guard::{CleanupAction, Script};
 use crate::cleanup::node_action::node_variables;
@@ -28,6 +28,7 @@ use crate::fault::{Members, PeerSpec, joined};
 use crate::inject::NetnsTarget;
 use crate::linux::netlink::sockets::{Ends, abort_connections};
 
+pub(super) const ETCDCTL_ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct Etcd {
@@ -50,8 +51,8 @@ impl Etcd {
     pub(crate) const AGENT: &str = "agent";
 
     /// Starts a lab that ends with this value. Also returns the lab's nodes.
-    pub(crate) fn in_private_lab(binary: Option<&Path>) -> Result<(Self, Arc<Cluster>)> {
-        let lab = PrivateLab::start(binary)?;
+    pub(crate) fn in_private_lab(conditions: &LabConditions) -> Result<(Self, Arc<Cluster>)> {
+        let lab = PrivateLab::start(conditions)?;
         let cluster = Arc::new(Cluster::new(lab_nodes(Some(&lab.name))?, OtherNames::Rejected));
         let members = members_of(cluster.members().cloned())?;
         Ok((Self { members, checked: Arc::clone(&cluster), observer: None, lab: Some(lab) }, cluster))
@@ -115,6 +116,12 @@ impl Etcd {
     pub(super) fn name_at(&self, endpoint: SocketAddr) -> Option<&str> {
         let member = self.members.iter().find(|member| member.endpoints.contains(&endpoint))?;
         Some(&member.node.name)
+    }
+
+    /// The variables with which the service, its checks and etcdctl reach the cluster.
+    pub(super) fn environment(&self) -> BTreeMap<String, String> {
+        let endpoints = self.endpoints_without(&[]);
+        BTreeMap::from([("ETCD_ENDPOINTS".into(), endpoints.clone()), (ETCDCTL_ENDPOINTS.into(), endpoints)])
     }
 
     /// The value of `ETCDCTL_ENDPOINTS`. If all members fail it lists them all, because etcdctl takes an empty list for

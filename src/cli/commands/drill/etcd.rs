@@ -80,8 +80,10 @@ fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, drill: &Drill) 
         (None, false) => Source::PrivateLab,
     };
 
-    if source != Source::PrivateLab && args.etcd_binary.is_some() {
-        return Err(Usage("--etcd-binary applies only to the private lab, not to a URL or --nodes".into()));
+    if source != Source::PrivateLab
+        && let Some(option) = args.lab.first_given()
+    {
+        return Err(Usage(format!("{option} applies only to the private lab, not to a URL or --nodes")));
     }
     if source == Source::PrivateLab && (drill.command.is_none() || !drill.selectors.is_empty()) {
         return Err(Usage(
@@ -130,7 +132,7 @@ fn connect(selection: &Selection, args: &DrillArgs, drill: &Drill, source: Sourc
     let (etcd, cluster) = match source {
         Source::PrivateLab => {
             out::notes(&lab::remove_abandoned(WorkDirectory::of_command));
-            Etcd::in_private_lab(args.etcd_binary.as_deref())?
+            Etcd::in_private_lab(&args.lab.conditions())?
         }
         Source::Url(contact) => (Etcd::at_url(contact, checks_target()?)?, Arc::clone(cluster)),
         Source::Nodes => (Etcd::of_nodes(cluster, checks_target()?)?, Arc::clone(cluster)),

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""An agent that watches the key `config` and holds the key `lock`, through etcd's JSON gateway.
+"""An agent that watches the prefix `config` and holds the key `lock`, through etcd's JSON gateway.
 
 It shows both at http://127.0.0.1:8000/config and /lock. `--defect` breaks it in one way.
 """
@@ -13,15 +13,17 @@ import threading
 import time
 import uuid
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-DEFECTS = ("pinned", "no-timeout", "no-leader-requirement", "exits-when-alone", "never-catches-up", "trusts-expired-lock")
+DEFECTS = ("pinned", "no-timeout", "no-leader-requirement", "exits-when-alone", "never-catches-up", "trusts-expired-lock", "stops-with-member", "exits-without-leader", "ignores-compaction", "misses-deletes", "waits-for-first-member", "skips-first-read", "ignores-restore")
 TIMEOUT = 1.0
 RETRY_PAUSE = 0.1
 RENEW_INTERVAL = 1.0
+# A watch after this revision gets only new events.
+FROM_NOW_ON = -1
 
 Message = dict[str, Any]
 
@@ -32,6 +34,13 @@ class EtcdError(Exception):
 
 def encode(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
+
+
+def value_of(pair: Message) -> str:
+    return base64.b64decode(pair.get("value", "")).decode()
+
+
+CONFIG_KEYS = {"key": encode("config"), "range_end": encode("confih")}
 
 
 class Etcd:
@@ -80,7 +89,9 @@ class Agent:
         self.defect = defect
         self.ttl = ttl
         self.name = uuid.uuid4().hex
-        self.config = ""
+        self.config: dict[str, str] = {}
+        # The revision of `config`. None means that the agent must read all keys.
+        self.revision: int | None = None
         self.has_lock = False
         self.renewed = time.monotonic()
 
@@ -93,28 +104,44 @@ class Agent:
         return self.name if self.has_lock and is_fresh else ""
 
     def watch_config(self) -> None:
+        if self.defect == "waits-for-first-member":
+            with suppress(EtcdError):
+                self.read_config(Etcd("no-timeout"))
+
         etcd = Etcd(self.defect)
-        revision = 0
         while not (self.defect == "never-catches-up" and self.is_alone()):
             try:
-                revision = revision or self.read_config(etcd)
-                request = {"create_request": {"key": encode("config"), "start_revision": revision + 1}}
-                for reply in etcd.stream("watch", request):
-                    if reply.get("canceled"):
-                        # etcd has compacted the missed events.
-                        revision = 0
-                        break
-                    for event in reply.get("events", []):
-                        self.config = base64.b64decode(event["kv"].get("value", "")).decode()
-                        revision = int(event["kv"]["mod_revision"])
+                self.follow_events(etcd, self.read_config(etcd) if self.revision is None else self.revision)
             except EtcdError as error:
+                if self.defect == "stops-with-member" and "SHUTDOWN" in str(error):
+                    return
+                if self.defect == "skips-first-read" and self.revision is None and self.is_alone():
+                    self.revision = FROM_NOW_ON
                 etcd.change_member(error)
 
     def read_config(self, etcd: Etcd) -> int:
         """Returns the revision that it has read."""
-        reply = etcd.call("kv/range", {"key": encode("config")})
-        self.config = "".join(base64.b64decode(pair.get("value", "")).decode() for pair in reply.get("kvs", []))
-        return int(reply["header"]["revision"])
+        reply = etcd.call("kv/range", CONFIG_KEYS)
+        config = {pair["key"]: value_of(pair) for pair in reply.get("kvs", [])}
+        self.config = self.config | config if self.defect == "misses-deletes" else config
+        self.revision = int(reply["header"]["revision"])
+        return self.revision
+
+    def follow_events(self, etcd: Etcd, after: int) -> None:
+        for reply in etcd.stream("watch", {"create_request": CONFIG_KEYS | {"start_revision": after + 1}}):
+            is_compacted = reply.get("canceled") and self.defect != "ignores-compaction"
+            is_restored = reply.get("created") and int(reply["header"]["revision"]) < after
+            if is_compacted or (is_restored and self.defect != "ignores-restore"):
+                self.revision = None
+                return
+
+            for event in reply.get("events", []):
+                pair = event["kv"]
+                if event.get("type") == "DELETE":
+                    self.config.pop(pair["key"], None)
+                else:
+                    self.config[pair["key"]] = value_of(pair)
+                self.revision = int(pair["mod_revision"])
 
     def hold_lock(self) -> None:
         etcd = Etcd(self.defect)
@@ -129,6 +156,8 @@ class Agent:
                 self.has_lock = self.has_lock or self.acquire(etcd, lease)
                 time.sleep(RENEW_INTERVAL)
             except EtcdError as error:
+                if self.defect == "exits-without-leader" and self.is_alone() and "no leader" in str(error):
+                    break
                 etcd.change_member(error)
         sys.exit("lost etcd")
 
@@ -144,7 +173,7 @@ def serve(agent: Agent) -> None:
         def do_GET(self) -> None:
             self.send_response(200)
             self.end_headers()
-            self.wfile.write((agent.claim() if self.path == "/lock" else agent.config).encode())
+            self.wfile.write((agent.claim() if self.path == "/lock" else " ".join(agent.config.values())).encode())
 
         def log_message(self, *_: object) -> None:
             pass

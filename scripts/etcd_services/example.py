@@ -27,6 +27,7 @@ class Example:
     limit: int
     always: str | None
     when_alone: str | None
+    setup: str | None = None
 
     @property
     def user(self) -> str:
@@ -62,8 +63,9 @@ def read_example(directory: Path, environment: dict[str, str]) -> Example:
     parser.add_argument("--max-gap", type=lambda text: int(text.removesuffix("s")), default=DEFAULT_LIMIT)
     parser.add_argument("--always")
     parser.add_argument("--when-alone")
+    parser.add_argument("--setup")
     args, _ = parser.parse_known_args(command.split())
-    return Example(directory, environment, args.privileged, args.max_gap, args.always, args.when_alone)
+    return Example(directory, environment, args.privileged, args.max_gap, args.always, args.when_alone, args.setup)
 
 
 @contextmanager

@@ -74,6 +74,8 @@ class Trial:
         self.log = log
         self.members = list(ADDRESSES)
         self.usual_duration = 0.0
+        if example.setup and not self.passes(example.setup):
+            sys.exit(f"{example.setup} failed; see {log.name}")
         self.service = self.start("./start.sh")
 
     def start(self, script: str) -> subprocess.Popen[bytes]:

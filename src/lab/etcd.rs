@@ -175,7 +175,7 @@ pub(super) fn spawn(node: &Node) -> Result<Process> {
 }
 
 /// Reads the program and its flags, one per line. Release 08086de stored only `flags`, and ran the etcd on the `PATH`.
-fn read_command(node: &Node) -> Result<String> {
+pub(super) fn read_command(node: &Node) -> Result<String> {
     let read = |file: &Path| fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()));
     let command = node.directory().join("command");
     let flags = node.directory().join("flags");

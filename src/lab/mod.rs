@@ -5,6 +5,7 @@
 //! lab's processes are those in its namespaces, and a node is plugged in if its port is in the bridge.
 
 mod abandoned;
+mod backup;
 mod build;
 mod down;
 mod etcd;
@@ -16,6 +17,7 @@ mod status;
 mod up;
 
 pub(crate) use abandoned::{OwnerLock, remove_abandoned};
+pub(crate) use backup::Backup;
 pub use down::{Removed, down};
 pub use etcd::{EtcdBinary, kill, pause, resume, start, stop};
 pub use layout::{DEFAULT_NAME, Layout, MOST_MEMBERS, PRIVATE_PREFIX, Role, check_name};

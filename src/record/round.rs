@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::outcome::{CheckKind, Outcome};
+use super::outcome::{CheckKind, Note, Outcome};
 use crate::id::ProcessId;
 
 /// Shorter pauses are common on a busy machine, and get no remark.
@@ -107,6 +107,7 @@ pub(crate) struct EtcdRound {
     pub(crate) log: Option<String>,
     /// `.` or `x` for each second, and `|` for the start and the end of the fault.
     pub(crate) each_second: String,
+    pub(crate) notes: Vec<Note>,
     /// A few words on the result.
     pub(crate) summary: String,
     /// From the injection until the service worked for good with another member.

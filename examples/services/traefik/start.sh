@@ -1,8 +1,5 @@
 #!/bin/sh -e
 # Traefik with one route, which it reads from etcd.
-etcdctl put traefik/http/routers/r/rule 'PathPrefix(`/`)'
-etcdctl put traefik/http/routers/r/service ping@internal
-etcdctl put traefik/http/routers/r/middlewares/0 stamp
 
 # Traefik has no keepalive setting, but uses the kernel's. These change only the lab's network namespace.
 [ -z "$FIXED" ] || sysctl net.ipv4.tcp_keepalive_time=5 net.ipv4.tcp_keepalive_intvl=1 net.ipv4.tcp_keepalive_probes=3 \

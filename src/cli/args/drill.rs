@@ -169,6 +169,9 @@ pub(crate) struct DrillArgs {
     #[arg(conflicts_with_all = ["peers", "jobs", "delay", "with", "connects_to"])]
     #[expect(clippy::option_option, reason = "that is how clap declares an optional value")]
     pub(crate) etcd: Option<Option<String>>,
+    /// Shell command that runs once before the service starts, e.g. to create keys.
+    #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
+    pub(crate) setup: Option<String>,
     /// Shell command that must succeed whenever etcd has a quorum.
     ///
     /// For example, check that the service never claims a lock that etcd has given away. Failures during an election or
@@ -282,7 +285,7 @@ fn kind_names() -> PossibleValuesParser {
 }
 
 fn kinds_long_help() -> String {
-    let rounds: Vec<_> = Plan::all(true).iter().map(|plan| format!("  {:14}{}", plan.name, plan.help)).collect();
+    let rounds: Vec<_> = Plan::all(true).iter().map(|plan| format!("  {:19}{}", plan.name, plan.help)).collect();
     format!("{KINDS_HELP}.\n\n{KINDS_DETAILS}\n{}", rounds.join("\n"))
 }
 
@@ -323,7 +326,8 @@ impl DrillArgs {
                 plans.push(plan);
             }
         }
-        Ok(if plans.is_empty() { all } else { plans })
+        plans.sort_by_key(|plan| plan.starts_service());
+        Ok(if plans.is_empty() { Plan::defaults(has_private_lab) } else { plans })
     }
 
     pub(crate) fn jobs(&self) -> usize {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use serde_json::Value;
 
 use super::Observer;
 use crate::cluster::check::etcd::Client;
@@ -25,6 +26,15 @@ impl EtcdMember<'_> {
 
     pub(crate) fn leases(&self) -> Result<Vec<Lease>> {
         self.query(list_leases)
+    }
+
+    /// Sends a request to the JSON gateway of the v3 API.
+    pub(crate) fn request(&self, path: &str, body: &Value) -> Result<Value> {
+        self.query(|endpoint| Client::new(endpoint).request(path, body))
+    }
+
+    pub(crate) fn add_v2_key(&self, directory: &str) -> Result<()> {
+        self.query(|endpoint| Client::new(endpoint).add_v2_key(directory))
     }
 
     /// This member must be the leader.

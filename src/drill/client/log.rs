@@ -90,6 +90,13 @@ impl Log {
         })
     }
 
+    pub(super) fn forget_observations(&mut self) {
+        self.trace = Trace::default();
+        self.sockets = Activity::default();
+        self.last_exit = None;
+        self.messages = Some(Messages::default());
+    }
+
     pub(super) fn add_line(&mut self, at: Duration, stream: Stream, line: &str, is_complete: bool) {
         self.write(if stream == Stream::Stdout { "stdout" } else { "stderr" }, line);
         if let Some(messages) = &mut self.messages {

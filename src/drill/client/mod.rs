@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, bail, ensure};
 
 pub(super) use self::checks::Check;
 pub(super) use self::log::Log;
@@ -21,9 +21,10 @@ pub(super) use self::messages::Messages;
 use self::process::{Launcher, Party, Process};
 pub(super) use self::requests::Overlap;
 use self::requests::Requests;
+use crate::cleanup::cancel::CancelToken;
 use crate::drill::context::RoundContext;
 use crate::drill::judge::Observed;
-use crate::drill::spec::{Drill, Judge};
+use crate::drill::spec::{Drill, Judge, Patterns};
 use crate::id::ProcessId;
 use crate::linux::process::Stat;
 use crate::linux::thread::lock;
@@ -31,6 +32,8 @@ use crate::ops::{Inside, ObserverHandle};
 
 /// The time between the exit of the client and its next start.
 const RERUN_PAUSE: Duration = Duration::from_millis(100);
+/// The same for a service that may exit until etcd is back. Each start can cost much CPU time.
+const RESTART_PAUSE: Duration = Duration::from_secs(1);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(40);
 /// With many sockets or processes, the pause after a sample is this many times as long as the sample.
 const SAMPLE_PAUSE_FACTOR: u32 = 4;
@@ -53,10 +56,12 @@ pub(super) struct Client {
     start: Instant,
     /// The end of the last poll. A pause after it is not recorded yet.
     pub(super) last_poll: Duration,
-    /// `None` after an exit that is final until [`end`](Self::end) is called.
+    /// `None` after a final exit or a stop, until [`start_after`](Self::start_after) is called.
     next_start: Option<Instant>,
     /// Whether a long-running client is started again when it exits.
     is_supervised: bool,
+    /// The same for a part of a round of `--etcd`.
+    pub(super) may_exit: bool,
     next_sample: Instant,
     /// Whether to sample as often as possible, to measure the short connections of a command.
     pub(super) samples_densely: bool,
@@ -87,6 +92,7 @@ impl Client {
             namespace,
             observer,
             healthy_endpoints: context.setup.etcd.as_ref().map(|etcd| etcd.endpoints_without(&[])),
+            client_id: fastrand::u64(..),
         };
         let start = Instant::now();
         Ok(Self {
@@ -102,6 +108,7 @@ impl Client {
             last_poll: Duration::ZERO,
             next_start: Some(start),
             is_supervised: drill.etcd.is_none() || drill.limits.allows_restart,
+            may_exit: false,
             next_sample: start,
             samples_densely: false,
             last_line: None,
@@ -201,7 +208,8 @@ impl Client {
             log.add_exit(exited, code, &printed);
             self.last_line = printed.last_line;
             let is_rerun = self.is_supervised || log.judge == Some(Judge::ExitCode);
-            self.next_start = is_rerun.then(|| Instant::now() + RERUN_PAUSE);
+            let pause = if is_rerun { RERUN_PAUSE } else { RESTART_PAUSE };
+            self.next_start = (is_rerun || self.may_exit).then(|| Instant::now() + pause);
         }
         if let Some(command) = &self.command
             && self.run.is_none()
@@ -270,10 +278,44 @@ impl Client {
         self.requests.as_ref()?.last_error.clone()
     }
 
+    /// Runs the command of `--setup` as a check. Call this before the first poll.
+    pub(super) fn set_up(&mut self, command: &str, timeout: Duration, cancel: &CancelToken) -> Result<()> {
+        let log = Arc::clone(&self.log);
+        let on_line = move |_, line: &str, _| lock(&log).write("--setup output", line);
+        let mut process = self.launcher.spawn(command, Party::Check, on_line)?;
+        let code = loop {
+            if let Some(code) = process.exit()? {
+                break code;
+            }
+            ensure!(process.started().elapsed() < timeout, "--setup did not end within {timeout:?} (--timeout)");
+            ensure!(cancel.sleep(SAMPLE_INTERVAL), "interrupted");
+        };
+        if let Some(details) = process.end()?.failure(&Patterns::default(), code == 0) {
+            bail!("--setup failed: exit {code}{details}");
+        }
+        Ok(())
+    }
+
+    /// Ends all processes of the service, and keeps only the transcript of their work. Requests go on.
+    pub(super) fn stop(&mut self) -> Result<()> {
+        self.end()?;
+        self.launcher.end_leftovers()?;
+        self.next_start = None;
+
+        self.sample()?;
+        self.log().forget_observations();
+        // The wait for the exit is not a pause.
+        self.last_poll = self.sample()?;
+        Ok(())
+    }
+
+    pub(super) fn start_after(&mut self, delay: Duration) {
+        self.next_start = Some(Instant::now() + delay);
+    }
+
     /// Ends the client's process group and its requests. The next [`poll`](Self::poll) starts it again.
     pub(super) fn end(&mut self) -> Result<()> {
         self.abandon_requests();
-        self.next_start.get_or_insert_with(Instant::now);
         let Some((process, operation)) = self.run.take() else { return Ok(()) };
         if let Some(operation) = operation {
             self.log().trace.abandon_operation(operation);

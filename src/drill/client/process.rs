@@ -11,7 +11,8 @@ use anyhow::{Context, Result};
 
 use super::log::{Printed, message};
 use super::output;
-use crate::cleanup::guard::{Guard, Script};
+use crate::cleanup::cancel::CancelToken;
+use crate::cleanup::guard::{CleanupAction, Guard, Script, StepProcesses};
 use crate::cleanup::job::Job;
 use crate::drill::etcd::ETCDCTL_ENDPOINTS;
 use crate::drill::spec::{Patterns, Stream};
@@ -22,6 +23,9 @@ use crate::linux::process::privilege::Privilege;
 use crate::linux::process::pty;
 use crate::linux::thread::{lock, start};
 use crate::ops::ObserverHandle;
+
+/// The environment variable that tells the processes of one client from those of its checks and of other clients.
+const CLIENT_MARKER: &str = "PLAYDEAD_CLIENT";
 
 pub(super) struct Launcher {
     /// Has the environment and the directory of every command.
@@ -34,6 +38,8 @@ pub(super) struct Launcher {
     pub(super) observer: ObserverHandle,
     /// With `--etcd`, the endpoints that a new check gets.
     pub(super) healthy_endpoints: Option<String>,
+    /// The value of [`CLIENT_MARKER`].
+    pub(super) client_id: u64,
 }
 
 /// Whose traffic a command causes.
@@ -53,6 +59,12 @@ pub(super) struct Process {
 }
 
 impl Launcher {
+    /// Ends the client's processes that have left its process group, such as a daemon.
+    pub(super) fn end_leftovers(&self) -> Result<()> {
+        let marked = StepProcesses::Marked(format!("{CLIENT_MARKER}={}", self.client_id));
+        CleanupAction::EndSteps(marked).execute(None, &CancelToken::new()).map(drop)
+    }
+
     /// `on_line` is as for [`output::read`].
     pub(super) fn spawn(
         &mut self,
@@ -61,6 +73,9 @@ impl Launcher {
         mut on_line: impl FnMut(Stream, &str, bool) + Send + 'static,
     ) -> Result<Process> {
         let mut script = Script { command: command.to_owned(), ..self.template.clone() };
+        if party == Party::Client {
+            script.env.insert(CLIENT_MARKER.into(), self.client_id.to_string());
+        }
         let mut is_observed = true;
         if party == Party::Check
             && let Some(endpoints) = &self.healthy_endpoints

@@ -85,7 +85,10 @@ impl HealthCheck {
             Effect::Isolated => has_other_leader && self.isolated.contains(victim),
             Effect::Deposed => has_other_leader && !self.with_quorum.contains(victim),
             Effect::Down => self.down.contains(victim),
-            Effect::Blocked | Effect::Flapping => false,
+            Effect::MajorityDown => {
+                self.down.contains(victim) && self.with_quorum.is_empty() && !self.isolated.is_empty()
+            }
+            Effect::Blocked | Effect::Flapping | Effect::Rolling => false,
         }
     }
 }
@@ -182,6 +185,9 @@ mod tests {
             (Effect::Deposed, &["-/23", "223"], true),
             (Effect::Deposed, &["-/23"], false),
             (Effect::Deposed, &["2123"], false),
+            (Effect::MajorityDown, &["-/3"], true),
+            (Effect::MajorityDown, &["223"], false),
+            (Effect::MajorityDown, &["-"], false),
             (Effect::Down, &["-"], true),
             (Effect::Down, &["-/2"], false),
         ] {

@@ -2,6 +2,7 @@
 
 mod census;
 mod health;
+mod history;
 mod lab;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 pub(super) use self::census::{CensusLog, take_censuses};
 pub(super) use self::health::{HealthLog, watch_health};
+pub(super) use self::history::{GrantedLease, History, LeaseId};
 pub(crate) use self::lab::LabConditions;
 use self::lab::PrivateLab;
 use crate::cleanup::guard::{CleanupAction, Script};
@@ -22,7 +24,7 @@ use crate::cluster::{
     Check, Cluster, EtcdCluster, EtcdMember, EtcdRoutes, Evidence, HEALTH_TIMEOUT, Node, Observer, OtherNames,
     Snapshot, check_health, lab_nodes,
 };
-use crate::drill::spec::{Demand, Need, Plan};
+use crate::drill::spec::{Need, Plan};
 use crate::error::Usage;
 use crate::fault::{Members, PeerSpec, joined};
 use crate::inject::NetnsTarget;
@@ -152,20 +154,18 @@ impl Etcd {
 
     /// Fails if the round cannot be applied to this cluster.
     pub(super) fn check_needs(&self, plan: &Plan) -> Result<()> {
+        let size = self.members.len();
+        let needed = plan.min_members();
+        ensure!(size >= needed, "this round needs {needed} members, but the cluster has {size}");
         for need in plan.needs() {
-            let size = self.members.len();
-            let needed = match need {
-                Need::Access(needed) => needed,
-                _ if plan.demand == Demand::Failover => 2,
-                _ => 1,
-            };
-            ensure!(size >= needed, "this round needs {needed} members, but the cluster has {size}");
-            ensure!(
-                matches!(need, Need::Nothing) || self.members.iter().all(|member| member.node.location.is_some()),
-                "drill has no access to the members; describe them in a nodes file, and use --nodes"
-            );
-            if let Need::Verb(verb) = need {
-                self.actions(verb, &self.names())?;
+            match need {
+                Need::Access => ensure!(
+                    self.members.iter().all(|member| member.node.location.is_some()),
+                    "drill has no access to the members; describe them in a nodes file, and use --nodes"
+                ),
+                Need::Verb(verb) => _ = self.actions(verb, &self.names())?,
+                Need::PrivateLab => _ = History::of(self)?,
+                Need::SnapshotTools => _ = History::of(self)?.backup()?,
             }
         }
         Ok(())

@@ -50,6 +50,17 @@ impl Activity {
         })
     }
 
+    /// The number of samples that have shown data from these endpoints.
+    pub(in crate::drill) fn count_receipts(&self, endpoints: &BTreeSet<SocketAddr>) -> usize {
+        self.exchanges(Flow::Received).filter(|timed| endpoints.contains(&timed.exchange.contact.endpoint)).count()
+    }
+
+    /// The first sample that has shown a packet to one of these endpoints.
+    pub(in crate::drill) fn first_contact(&self, endpoints: &BTreeSet<SocketAddr>) -> Option<Duration> {
+        let first = self.exchanges(Flow::Sent).find(|timed| endpoints.contains(&timed.exchange.contact.endpoint))?;
+        Some(first.before)
+    }
+
     pub(in crate::drill) fn connected_peers(&self) -> BTreeSet<SocketAddr> {
         let established = self.open_connections().filter(|connection| connection.last.tcp.is_established());
         established.map(|connection| connection.last.tcp.remote).collect()

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::kind::DrillKind;
 pub(super) use self::patterns::{Class, Stream};
 pub(crate) use self::patterns::{Pattern, Patterns};
-pub(super) use self::plan::{Demand, Effect, Need, Step};
+pub(super) use self::plan::{Complication, Demand, Effect, Need, Step};
 pub(crate) use self::plan::{Plan, Victims};
 pub(crate) use self::request::Request;
 use crate::cluster::Cluster;
@@ -77,9 +77,12 @@ pub(crate) struct Service {
 }
 
 /// The rounds of `--etcd`, and the shell commands that run beside the requests.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct EtcdOptions {
     pub(crate) plans: Vec<&'static Plan>,
+    /// Whether the drill would still test something without its start rounds.
+    pub(crate) may_skip_starts: bool,
+    pub(crate) setup: Option<String>,
     pub(crate) always: Option<String>,
     pub(crate) when_alone: Option<String>,
 }

@@ -1,28 +1,48 @@
-//! The rounds of `--etcd`. A new round is a row of [`PLANS`]. A new step also needs its arm in `round/etcd/steps.rs`.
+//! The rounds of `--etcd`. A new round is a row of a table. A new step also needs its arm in `round/etcd/steps.rs`.
 
 use serde::{Deserialize, Serialize};
 
 use self::Demand::{Failover, Recovery, ShortGaps};
-use self::Step::{AwaitQuorum, Fault, Flap, Heal, Isolate, MoveLeader, Node, Unplug};
-use self::Victims::{All, InUse, Leader};
+use self::Step::{
+    AwaitQuorum, Compact, EndLeases, Fault, Flap, Heal, Isolate, MoveLeader, Node, Restore, Roll, Snapshot, StartUnder,
+    Unplug,
+};
+use self::Victims::{All, Busiest, FirstContact, InUse, Leader, Majority};
 use super::DrillKind::{self, DeadHost, DeadProcess, HungProcess};
 use crate::cleanup::verb::Verb::{self, Kill, Pause, Resume, Start};
 
-/// Of adjacent rows with one name, the first applies unless it needs a private lab that the drill does not have.
+/// The default on every cluster. Of adjacent rows with one name, the first applies unless it needs a private lab that the
+/// drill does not have.
 #[rustfmt::skip]
-static PLANS: &[Plan] = &[
-    row("dead-process", InUse,  &[Fault(DeadProcess)],      &[Heal],                     Failover,  "the member in use refuses the service"),
+static EVERYWHERE: &[Plan] = &[
+    row("dead-process", InUse,   &[Fault(DeadProcess)],      &[Heal],                     Failover,  "the member in use refuses the service"),
     // Our rules would let the member execute the service's lease renewals.
-    row("hung-process", InUse,  &[MoveLeader, Node(Pause)], &[Node(Resume)],             Failover,  "the member in use never replies"),
-    row("hung-process", InUse,  &[Fault(HungProcess)],      &[Heal],                     Failover,  "the member in use never replies"),
-    row("dead-host",    InUse,  &[Fault(DeadHost)],         &[Heal],                     Failover,  "the member in use is unreachable"),
-    row("no-quorum",    InUse,  &[Isolate],                 &[Heal],                     Failover,  "the member in use answers, but has no quorum"),
-    row("election",     Leader, &[Unplug],                  &[Heal],                     Failover,  "the leader's host is dead for everyone"),
-    row("flap-process", InUse,  &[Flap(DeadProcess)],       &[Heal],                     ShortGaps, "dead-process for 2s of every 4s"),
-    row("flap-host",    InUse,  &[Flap(DeadHost)],          &[Heal],                     ShortGaps, "dead-host for 2s of every 4s"),
-    row("all-refused",  All,    &[Fault(DeadProcess)],      &[Heal],                     Recovery,  "every member refuses the service"),
-    row("all-silent",   All,    &[Fault(DeadHost)],         &[Heal],                     Recovery,  "every member is unreachable"),
-    row("all-restart",  All,    &[Node(Kill)],              &[Node(Start), AwaitQuorum], Recovery,  "every member is really killed and started"),
+    row("hung-process", InUse,   &[MoveLeader, Node(Pause)], &[Node(Resume)],             Failover,  "the member in use never replies"),
+    row("hung-process", InUse,   &[Fault(HungProcess)],      &[Heal],                     Failover,  "the member in use never replies"),
+    row("dead-host",    InUse,   &[Fault(DeadHost)],         &[Heal],                     Failover,  "the member in use is unreachable"),
+    row("no-quorum",    InUse,   &[Isolate],                 &[Heal],                     Failover,  "the member in use answers, but has no quorum"),
+    row("election",     Leader,  &[Unplug],                  &[Heal],                     Failover,  "the leader's host is dead for everyone"),
+    row("flap-process", Busiest, &[Flap(DeadProcess)],       &[Heal],                     ShortGaps, "dead-process for 2s of every 4s"),
+    row("flap-host",    Busiest, &[Flap(DeadHost)],          &[Heal],                     ShortGaps, "dead-host for 2s of every 4s"),
+    row("all-refused",  All,     &[Fault(DeadProcess)],      &[Heal],                     Recovery,  "every member refuses the service"),
+    row("all-silent",   All,     &[Fault(DeadHost)],         &[Heal],                     Recovery,  "every member is unreachable"),
+    row("all-restart",  All,     &[Node(Kill)],              &[Node(Start), AwaitQuorum], Recovery,  "every member is really killed and started"),
+];
+
+/// These join the default in the private lab.
+#[rustfmt::skip]
+static IN_LAB: &[Plan] = &[
+    row("rolling-restart",   All,          &[Roll],                    &[Heal],                     ShortGaps, "each member in turn is stopped and started"),
+    row("majority-down",     Majority,     &[Node(Kill)],              &[Node(Start), AwaitQuorum], Recovery,  "a majority is killed; the member in use has no leader"),
+    row("long-outage",       All,          &[Fault(DeadProcess)],      &[EndLeases, Compact, Heal], Recovery,  "all-refused, while etcd compacts and leases end"),
+    row("start-member-down", FirstContact, &[StartUnder(DeadHost)],    &[Heal],                     Failover,  "the service starts while its first member is unreachable"),
+    row("start-alone",       All,          &[StartUnder(DeadProcess)], &[Heal],                     Recovery,  "the service starts while every member refuses it"),
+];
+
+/// Even etcd's own Go client fails this.
+#[rustfmt::skip]
+static ONLY_BY_NAME: &[Plan] = &[
+    row("restore", All, &[Snapshot, Node(Kill)], &[Restore, Node(Start), AwaitQuorum], Recovery, "the cluster is restored from an older snapshot"),
 ];
 
 /// With fewer members, the others lose their quorum when one fails.
@@ -45,6 +65,12 @@ pub(crate) struct Plan {
 pub(crate) enum Victims {
     /// Each member that the service uses, in turn.
     InUse,
+    /// The member with the service's watch, or else with most of its traffic.
+    Busiest,
+    /// Just enough of the other members to leave that one without a quorum.
+    Majority,
+    /// The member that the service contacts first when it starts.
+    FirstContact,
     Leader,
     All,
 }
@@ -55,6 +81,8 @@ pub(in crate::drill) enum Step {
     Fault(DrillKind),
     /// The same, for a part of each cycle.
     Flap(DrillKind),
+    /// The same, while the service is started again.
+    StartUnder(DrillKind),
     /// A partition between the victim and the other members.
     Isolate,
     /// A dead host on the victim itself.
@@ -63,9 +91,19 @@ pub(in crate::drill) enum Step {
     Heal,
     /// A real action on the victims.
     Node(Verb),
+    /// Stops and starts one victim after the other.
+    Roll,
     /// Makes sure that the failure causes no election, which would renew every lease.
     MoveLeader,
     AwaitQuorum,
+    /// Revokes the leases that are short enough to wait for their replacement.
+    EndLeases,
+    /// Discards the events that the service has missed.
+    Compact,
+    /// Saves a snapshot, and lets the service see much later revisions.
+    Snapshot,
+    /// Replaces the data of the members, which must be down, by that snapshot.
+    Restore,
 }
 
 /// What a failure does to its victims. The rules' hits confirm the first two, and the health checks the others.
@@ -79,6 +117,18 @@ pub(in crate::drill) enum Effect {
     /// The other members elect a new leader.
     Deposed,
     Down,
+    /// They are down, and the other members answer without a quorum.
+    MajorityDown,
+    /// One at a time is down.
+    Rolling,
+}
+
+/// What the service must cope with besides the loss of members.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::drill) enum Complication {
+    Start,
+    Compaction,
+    Restore,
 }
 
 /// What the service must do. It must always stay up, and work after the heal.
@@ -93,13 +143,15 @@ pub(in crate::drill) enum Demand {
 }
 
 /// What a step needs of the cluster.
+#[derive(PartialEq, Eq)]
 pub(in crate::drill) enum Need {
-    Nothing,
-    /// Access to the members, of which there must be this many.
-    Access(usize),
-    /// Access, and a way to apply the verb.
+    /// Access to the members.
+    Access,
+    /// A way to apply the verb.
     Verb(Verb),
     PrivateLab,
+    /// The programs that save and restore a snapshot.
+    SnapshotTools,
 }
 
 const fn row(
@@ -114,51 +166,94 @@ const fn row(
 }
 
 impl Plan {
-    /// Every round, in the default order.
-    pub(crate) fn all(has_private_lab: bool) -> Vec<&'static Self> {
-        let mut plans = Vec::from_iter(PLANS);
-        plans.retain(|plan| has_private_lab || !plan.needs().any(|need| matches!(need, Need::PrivateLab)));
+    /// The rounds without `--kinds`, in their order.
+    pub(crate) fn defaults(has_private_lab: bool) -> Vec<&'static Self> {
+        let mut plans = Vec::from_iter(EVERYWHERE);
+        if has_private_lab {
+            plans.extend(IN_LAB);
+        } else {
+            plans.retain(|plan| !plan.needs().any(|need| need == Need::PrivateLab));
+        }
         plans.dedup_by_key(|plan| plan.name);
         plans
     }
 
+    /// The rounds that `--kinds` can name.
+    pub(crate) fn all(has_private_lab: bool) -> Vec<&'static Self> {
+        let mut plans = Self::defaults(has_private_lab);
+        if !has_private_lab {
+            plans.extend(IN_LAB);
+        }
+        plans.extend(ONLY_BY_NAME);
+        plans
+    }
+
+    fn steps(&self) -> impl Iterator<Item = Step> {
+        self.begin.iter().chain(self.end).copied()
+    }
+
     pub(in crate::drill) fn needs(&self) -> impl Iterator<Item = Need> {
-        self.begin.iter().chain(self.end).map(|step| step.need())
+        self.steps().flat_map(Step::needs)
+    }
+
+    /// The number of members without which the round makes no sense.
+    pub(in crate::drill) fn min_members(&self) -> usize {
+        if matches!(self.effect(), Effect::Isolated | Effect::Deposed | Effect::Rolling) {
+            FAULT_TOLERANT_SIZE
+        } else if self.demand == Failover || self.victims == Majority {
+            2
+        } else {
+            1
+        }
     }
 
     pub(in crate::drill) fn effect(&self) -> Effect {
-        self.begin.last().and_then(|step| step.effect()).expect("the last step that begins a round is a failure")
+        match self.begin.last() {
+            Some(Fault(_) | StartUnder(_)) => Effect::Blocked,
+            Some(Flap(_)) => Effect::Flapping,
+            Some(Isolate) => Effect::Isolated,
+            Some(Unplug) => Effect::Deposed,
+            Some(Roll) => Effect::Rolling,
+            Some(Node(_)) if self.victims == Majority => Effect::MajorityDown,
+            Some(Node(_)) => Effect::Down,
+            _ => unreachable!("the last step that begins a round is a failure"),
+        }
+    }
+
+    pub(in crate::drill) fn complication(&self) -> Option<Complication> {
+        self.steps().find_map(|step| match step {
+            StartUnder(_) => Some(Complication::Start),
+            Compact => Some(Complication::Compaction),
+            Restore => Some(Complication::Restore),
+            _ => None,
+        })
+    }
+
+    /// Such rounds come last, because a service may not work a second time.
+    pub(crate) fn starts_service(&self) -> bool {
+        self.complication() == Some(Complication::Start)
     }
 
     /// The kind of fault that the round injects beside the service.
     pub(crate) fn fault_kind(&self) -> Option<DrillKind> {
-        if let Some(Fault(kind) | Flap(kind)) = self.begin.last() { Some(*kind) } else { None }
+        if let Some(Fault(kind) | Flap(kind) | StartUnder(kind)) = self.begin.last() { Some(*kind) } else { None }
     }
 
-    /// Whether the service loses a cluster that lives on without it.
+    /// Whether a working service loses a cluster that lives on without it.
     pub(crate) fn leaves_service_alone(&self) -> bool {
-        self.victims == All && !self.effect().is_real()
+        self.victims == All && !self.effect().is_real() && !self.starts_service()
     }
 }
 
 impl Step {
-    fn need(self) -> Need {
+    fn needs(self) -> Vec<Need> {
         match self {
-            Fault(_) | Flap(_) | Heal | AwaitQuorum => Need::Nothing,
-            Isolate | Unplug => Need::Access(FAULT_TOLERANT_SIZE),
-            Node(verb) => Need::Verb(verb),
-            MoveLeader => Need::PrivateLab,
-        }
-    }
-
-    fn effect(self) -> Option<Effect> {
-        match self {
-            Fault(_) => Some(Effect::Blocked),
-            Flap(_) => Some(Effect::Flapping),
-            Isolate => Some(Effect::Isolated),
-            Unplug => Some(Effect::Deposed),
-            Node(verb) if verb.is_failure() => Some(Effect::Down),
-            Node(_) | Heal | MoveLeader | AwaitQuorum => None,
+            Fault(_) | Flap(_) | StartUnder(_) | Heal | AwaitQuorum => Vec::new(),
+            Isolate | Unplug => vec![Need::Access],
+            Node(verb) => vec![Need::Access, Need::Verb(verb)],
+            Roll => vec![Need::Access, Need::Verb(Verb::Stop), Need::Verb(Start)],
+            MoveLeader | EndLeases | Compact => vec![Need::PrivateLab],
+            Snapshot | Restore => vec![Need::PrivateLab, Need::SnapshotTools],
         }
     }
 }
@@ -170,6 +265,11 @@ impl Effect {
     }
 
     pub(in crate::drill) fn still_answers(self) -> bool {
-        matches!(self, Self::Isolated | Self::Flapping)
+        matches!(self, Self::Isolated | Self::MajorityDown) || self.is_intermittent()
+    }
+
+    /// Whether the victims can serve the service for a part of the failure.
+    pub(in crate::drill) fn is_intermittent(self) -> bool {
+        matches!(self, Self::Flapping | Self::Rolling)
     }
 }

@@ -19,6 +19,11 @@ pub(crate) enum Outcome {
     KeptWorking(Duration),
     WorkedOffline,
     Recovered(Duration),
+    Started(Duration),
+    /// The service has exited when it was allowed to, and worked afterwards.
+    Restarted {
+        is_start: bool,
+    },
 
     Exited {
         when: Moment,
@@ -56,6 +61,8 @@ pub(crate) enum Outcome {
     },
     /// With what the health checks have found instead.
     NotConfirmed(String),
+    /// A step on etcd's data has failed with this error.
+    NotStaged(String),
     UnknownAddress(SocketAddr),
     NotAffected {
         has_worked: bool,
@@ -87,6 +94,11 @@ pub(crate) enum Outcome {
         since: &'static str,
         was_restarted: bool,
         error: String,
+    },
+    /// The service does not work a second time, even without a fault.
+    StartsOnlyOnce {
+        error: String,
+        is_skipped: bool,
     },
     /// An earlier round has ended with `ServiceDown`.
     NotRun,
@@ -128,9 +140,13 @@ pub(crate) enum Lapse {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Cause {
     /// It kept using a member that answers but has no quorum.
-    IgnoresLeader { uses_v2: bool },
+    IgnoresLeader {
+        uses_v2: bool,
+    },
     /// It kept a silent connection, and sent no ping on it.
-    NoTimeout { uses_v2: bool },
+    NoTimeout {
+        uses_v2: bool,
+    },
     /// It sent an HTTP/2 ping on a silent connection, but did not give it up in time.
     SlowKeepalive,
     /// It uses other members, but keeps trying the failed one.
@@ -145,6 +161,12 @@ pub(crate) enum Cause {
     Slow,
     /// It reached a healthy member, and still did not work.
     NotCaughtUp,
+    // These follow from what is special about the round.
+    GracefulStop,
+    Compacted,
+    Restored,
+    NeedsFirstMember,
+    NeedsEtcdToStart,
 }
 
 /// Why the successes under a failure may have come from a cache.
@@ -153,6 +175,7 @@ pub(crate) enum CacheSign {
     /// The longest time without data from a healthy member.
     NoData(Duration),
     NotMoved,
+    NoEvents,
     /// The name of a process that got no such data.
     LeftBehind(String),
 }
@@ -163,6 +186,18 @@ pub(crate) struct Shortage {
     pub(crate) found: u64,
     pub(crate) expected: u64,
     pub(crate) length: Duration,
+}
+
+/// What a user should know about a round, whatever its result.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Note {
+    Flood {
+        per_second: u64,
+    },
+    /// The ID and the TTL of each lease that drill has not ended.
+    LongLeases(Vec<(i64, Duration)>),
+    V2KeysKept,
+    CatchingUpUnproven,
 }
 
 impl CheckKind {
@@ -185,10 +220,17 @@ impl Outcome {
 
     fn result_and_code(&self) -> (RoundResult, &'static str) {
         match self {
-            Self::Worked | Self::FailedOver(_) | Self::KeptWorking(_) | Self::WorkedOffline | Self::Recovered(_) => {
-                (Passed, "ok")
-            }
+            Self::Worked
+            | Self::FailedOver(_)
+            | Self::KeptWorking(_)
+            | Self::WorkedOffline
+            | Self::Recovered(_)
+            | Self::Started(_)
+            | Self::Restarted { .. } => (Passed, "ok"),
             Self::NotUsed => (Skipped, "not-used"),
+            Self::StartsOnlyOnce { is_skipped, .. } => {
+                (if *is_skipped { Skipped } else { Untested }, "starts-only-once")
+            }
             Self::Exited { .. } => (Failed, "exited"),
             Self::CheckFailed { .. } => (Failed, "check-failed"),
             Self::Disrupted { breach: Breach::Gap(_), .. } => (Failed, "gap"),
@@ -199,6 +241,7 @@ impl Outcome {
             Self::LateDamage { .. } => (Failed, "late-damage"),
             Self::Inconclusive { .. } => (Untested, "inconclusive"),
             Self::NotConfirmed(_) => (Untested, "not-confirmed"),
+            Self::NotStaged(_) => (Untested, "not-staged"),
             Self::UnknownAddress(_) => (Untested, "unknown-address"),
             Self::NotAffected { .. } => (Untested, "not-affected"),
             Self::Cached(_) => (Untested, "cached"),
@@ -221,5 +264,11 @@ impl Outcome {
 impl Serialize for Outcome {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self.code())
+    }
+}
+
+impl Serialize for Note {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }

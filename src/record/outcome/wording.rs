@@ -3,9 +3,15 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::{Breach, CacheSign, Cause, CheckKind, Lapse, Moment, Outcome, Shortage};
+use super::{Breach, CacheSign, Cause, CheckKind, Lapse, Moment, Note, Outcome, Shortage};
 
 const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits until the service shows it";
+const MOVE_TO_SETUP: &str =
+    "if the start script exited, the program itself was not tested; move the commands that need etcd to --setup";
+const RUN_TWICE: &str =
+    "the start script must work a second time, with the keys and files of its first run; move one-time work to --setup";
+/// Maximum number of leases that a note names.
+const MAX_LEASES: usize = 3;
 const OWN_CLOCK: &str = "time the lease locally; if it cannot be renewed, release its locks before it expires, and \
                          acquire them again after reconnecting";
 
@@ -39,6 +45,9 @@ impl Outcome {
             Self::KeptWorking(gap) => summary(format!("longest gap {}", seconds(*gap))),
             Self::WorkedOffline => summary("worked without etcd"),
             Self::Recovered(after) => summary(format!("recovered after {}", seconds(*after))),
+            Self::Started(after) => summary(format!("started in {}", seconds(*after))),
+            Self::Restarted { is_start: false } => summary("after a restart"),
+            Self::Restarted { is_start: true } => summary("after a restart").hint(MOVE_TO_SETUP),
             Self::NotUsed => summary("the service did not use it"),
 
             Self::Exited { when, exit } => summary("exited")
@@ -64,6 +73,7 @@ impl Outcome {
             }
             Self::NotConfirmed(health) => summary("the failure was not confirmed")
                 .reason(format!("the health checks did not confirm the failure: {health}")),
+            Self::NotStaged(error) => summary("drill could not stage the failure").reason(error),
             Self::UnknownAddress(server) => summary("reached an unknown address")
                 .reason(format!("the service received data from {server}, which is not a known address of a member"))
                 .hint("add that address to its member in a nodes file"),
@@ -112,10 +122,11 @@ impl Outcome {
                 .hint(WRITE_AND_WAIT),
             Self::ServiceDown { since, was_restarted: true, error } => summary("drill could not restart the service")
                 .reason(format!("drill restarted the service after {since}, but it did not work: {error}"))
-                .hint("the start script must work a second time, with the keys and files of its first run"),
+                .hint(RUN_TWICE),
             Self::ServiceDown { since, was_restarted: false, error } => summary("the service is down")
                 .reason(format!("the service has not worked since {since}: {error}"))
                 .hint("restart the service, and select the remaining rounds with --kinds"),
+            Self::StartsOnlyOnce { error, is_skipped } => starts_only_once(error, *is_skipped),
             Self::NotRun => summary("not run").reason("drill stopped early, because the service is down"),
         }
     }
@@ -128,6 +139,35 @@ impl fmt::Display for Moment {
             Self::AfterHeal(time) => write!(f, "{} after the heal", seconds(time)),
         }
     }
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Flood { per_second } => {
+                write!(f, "the service tried to reach etcd about {per_second} times a second; pause between attempts")
+            }
+            Self::LongLeases(leases) => {
+                let mut names: Vec<_> =
+                    leases.iter().take(MAX_LEASES).map(|(id, ttl)| format!("{id:016x} (TTL {ttl:?})")).collect();
+                if leases.len() > MAX_LEASES {
+                    names.push(format!("and {} more", leases.len() - MAX_LEASES));
+                }
+                write!(f, "drill did not end the leases with a TTL above 60s: {}", names.join(", "))
+            }
+            Self::V2KeysKept => {
+                f.write_str("drill does not end the TTL of v2 keys; to let them expire, increase --down")
+            }
+            Self::CatchingUpUnproven => write!(f, "nothing shows that the watches have caught up; {WRITE_AND_WAIT}"),
+        }
+    }
+}
+
+/// A skipped round has no reasons.
+fn starts_only_once(error: &str, is_skipped: bool) -> Wording {
+    let wording = summary("the service cannot be started twice");
+    let reason = format!("a second start without a fault did not work: {error}");
+    if is_skipped { wording.hint(format!("{reason}; {RUN_TWICE}")) } else { wording.reason(reason).hint(RUN_TWICE) }
 }
 
 fn seconds(time: Duration) -> String {
@@ -147,7 +187,8 @@ fn disruption_summary(breach: &Breach, cause: &Cause, late_failover: Option<Dura
         (_, Cause::IgnoresLeader { .. } | Cause::Pinned, _) => format!("stayed on {victims}"),
         (_, Cause::NotReturned(members), _) => format!("has not returned to {}", members.join(", ")),
         (_, Cause::Silent, _) => "stopped using etcd".into(),
-        (_, Cause::KeepsTrying | Cause::Slow | Cause::NotCaughtUp, _) => "did not work again in time".into(),
+        (_, Cause::NeedsFirstMember, _) => "did not start in time".into(),
+        _ => "did not work again in time".into(),
     }
 }
 
@@ -193,6 +234,7 @@ fn cache_reason(sign: &CacheSign, victims: &str) -> String {
     let sign = match sign {
         CacheSign::NoData(time) => format!("received no data from a healthy member for {}", seconds(*time)),
         CacheSign::NotMoved => format!("nothing shows that its work has moved away from {victims}"),
+        CacheSign::NoEvents => "none of its watches received events afterwards".into(),
         CacheSign::LeftBehind(process) => format!("{process} received no data from a healthy member"),
     };
     format!("the service kept answering, but {sign} (--allow-offline accepts that)")
@@ -244,6 +286,19 @@ fn cause_hint(cause: &Cause) -> String {
         Cause::NotReturned(_) => {
             "the service still avoids the members that failed earlier in this drill; shorten the delay before it \
              tries a member again"
+        }
+        Cause::GracefulStop => {
+            "a member that shuts down ends its streams in an orderly way; reconnect as after any other error"
+        }
+        Cause::Compacted => {
+            "when etcd cancels a watch because its revision is compacted, read all keys again and drop the deleted ones; replace a lease that has ended"
+        }
+        Cause::Restored => {
+            "a watch waits for a revision that the restored cluster has not reached; restore with `etcdutl snapshot restore --bump-revision 1000000000 --mark-compacted`, or restart the service after a restore"
+        }
+        Cause::NeedsFirstMember => "give the first connection a timeout, and then try the other members",
+        Cause::NeedsEtcdToStart => {
+            "retry the first connection and the first read until they succeed, or exit so that a supervisor restarts the service"
         }
         Cause::Pinned => "give the service all members, and make it switch to another one after an error",
         Cause::Slow => "shorten the service's timeouts and its backoff",

@@ -39,7 +39,18 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
     let plans = args.plans(source == Source::PrivateLab)?;
     // The first kind defines which traffic drill observes.
     drill.kinds = [DrillKind::DeadHost].into_iter().chain(plans.iter().filter_map(|plan| plan.fault_kind())).collect();
-    let options = EtcdOptions { plans, always: args.always.clone(), when_alone: args.when_alone.clone() };
+    if drill.command.is_none()
+        && let Some(plan) = plans.iter().find(|plan| plan.starts_service())
+    {
+        bail!(Usage(format!("{} starts the service, so it needs a COMMAND", plan.name)));
+    }
+    let options = EtcdOptions {
+        may_skip_starts: plans.iter().any(|plan| !plan.starts_service()),
+        plans,
+        setup: args.setup.clone(),
+        always: args.always.clone(),
+        when_alone: args.when_alone.clone(),
+    };
     drill.etcd = Some(options.clone());
     drill.check(&selection.cluster).map_err(Usage)?;
     let privilege = child::privilege(args.user.as_deref(), args.privileged)?;

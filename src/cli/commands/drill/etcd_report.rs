@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::details::{indented, sections};
-use crate::drill::{EtcdOptions, Plan};
+use crate::drill::{EtcdOptions, Plan, Victims};
 use crate::fault::joined;
 use crate::record::outcome::{CheckKind, Outcome};
 use crate::record::{EtcdRound, MemberRoles, RoundReport, RoundResult, RunResult, line};
@@ -55,6 +55,11 @@ impl EtcdSummary {
             verdict = format!("{} of {} rounds did not pass", rounds.len(), self.options.plans.len());
         }
 
+        let mut outcomes = rows.iter().filter_map(|row| row.etcd.as_ref()).map(|etcd| &etcd.outcome);
+        if outcomes.any(|outcome| matches!(outcome, Outcome::StartsOnlyOnce { .. })) {
+            verdict.push_str("; the service cannot be started twice");
+        }
+
         let has_run = |plan: &&Plan| rows.iter().any(|row| row.kind == plan.name && row.packets.is_some());
         let (run, omitted): (Vec<_>, Vec<_>) = Plan::all(true).into_iter().partition(has_run);
         if run.is_empty() {
@@ -96,7 +101,8 @@ fn row(round: &RoundReport) -> [String; 4] {
     let member = match &etcd.roles.members[..] {
         [] => "-".into(),
         [member] => member.clone(),
-        _ => "all".into(),
+        _ if Plan::all(true).iter().any(|plan| plan.name == round.kind && plan.victims == Victims::All) => "all".into(),
+        members => members.join(","),
     };
     let result = describe_result(round.result, &etcd);
     let strip = if etcd.each_second.is_empty() {
@@ -132,9 +138,18 @@ pub(super) fn describe_result(result: RoundResult, etcd: &EtcdRound) -> String {
 }
 
 fn details(round: &RoundReport, out: Option<&Path>) -> String {
-    if matches!(round.result, RoundResult::Passed | RoundResult::Skipped) {
-        return String::new();
-    }
+    let mut lines = match round.result {
+        RoundResult::Failed | RoundResult::Untested => describe_problem(round, out),
+        RoundResult::Passed | RoundResult::Skipped => {
+            round.exited.iter().map(|exit| format!("the service {exit}")).collect()
+        }
+    };
+    lines.extend(round.hint.as_ref().map(|hint| format!("hint: {hint}")));
+    lines.extend(round.etcd.iter().flat_map(|etcd| &etcd.notes).map(|note| format!("note: {note}")));
+    indented(lines)
+}
+
+fn describe_problem(round: &RoundReport, out: Option<&Path>) -> Vec<String> {
     let mut lines = round.reasons.clone();
     if let Some(error) = round.first_error.as_ref().filter(|error| !lines.iter().any(|line| line.contains(*error))) {
         lines.push(format!("first error: {error}"));
@@ -143,8 +158,7 @@ fn details(round: &RoundReport, out: Option<&Path>) -> String {
         lines.extend(etcd.last_messages.iter().map(|message| format!("service: {message}")));
         lines.extend(out.zip(etcd.log.as_ref()).map(|(out, log)| format!("log: {}", out.join(log).display())));
     }
-    lines.extend(round.hint.as_ref().map(|hint| format!("hint: {hint}")));
-    indented(lines)
+    lines
 }
 
 /// If the service has several watches, an unused connection may still be one of them.

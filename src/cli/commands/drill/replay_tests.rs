@@ -39,7 +39,8 @@ fn replay(drill: &str, problems: &str) {
     }
     plans.dedup_by_key(|plan| plan.name);
 
-    let options = EtcdOptions { plans, always: Some(String::new()), when_alone: Some(String::new()) };
+    let options =
+        EtcdOptions { plans, always: Some(String::new()), when_alone: Some(String::new()), ..EtcdOptions::default() };
     let summary = EtcdSummary { version: Some("3.5".into()), members: Vec::new(), options };
     // The first row stands in for the round without a fault, which gives the heading.
     let rows: Vec<_> = reports[..1].iter().chain(&reports).collect();

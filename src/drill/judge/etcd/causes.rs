@@ -4,7 +4,7 @@ use super::{Case, rules};
 use crate::drill::judge::overdue::describe;
 use crate::drill::judge::stalls::{Stall, Stalled};
 use crate::drill::judge::{Evidence, MARGIN};
-use crate::drill::spec::Effect;
+use crate::drill::spec::{Complication, Effect};
 use crate::inject::Flow;
 use crate::record::outcome::{Breach, Cause, Lapse, Outcome};
 
@@ -21,7 +21,11 @@ pub(super) fn explain_disruption(case: Case, breach: Breach) -> Outcome {
     let has_tried_others = case.contacts(Flow::Sent, fault.active..fault.ended()).any(|exchange| !exchange.is_peer);
     let avoided = &case.round.before.avoided;
 
-    let guess = if case.round.effect == Effect::Isolated && uses_victim {
+    let guess = if case.round.is_start() && !is_recurring {
+        Cause::NeedsFirstMember
+    } else if case.round.effect == Effect::Rolling {
+        Cause::GracefulStop
+    } else if case.round.effect == Effect::Isolated && uses_victim {
         Cause::IgnoresLeader { uses_v2: uses_v2(case) }
     } else if let Some(guess) = of_silent_connections(case, &suspects) {
         guess
@@ -44,7 +48,13 @@ pub(super) fn explain_disruption(case: Case, breach: Breach) -> Outcome {
 }
 
 pub(super) fn explain_lapse(case: Case, lapse: Lapse) -> Outcome {
-    Outcome::NotRecovered { lapse, limit: case.round.limits.for_recovery(), cause: of_failed_recovery(case) }
+    let cause = match (case.round.complication, of_failed_recovery(case)) {
+        (Some(Complication::Restore), _) => Cause::Restored,
+        (None, guess) | (_, guess @ Cause::Slow) => guess,
+        (Some(Complication::Compaction), _) => Cause::Compacted,
+        (Some(Complication::Start), _) => Cause::NeedsEtcdToStart,
+    };
+    Outcome::NotRecovered { lapse, limit: case.round.limits.for_recovery(), cause }
 }
 
 fn of_failed_recovery(case: Case) -> Cause {
@@ -79,8 +89,7 @@ fn of_silent_connections(case: Case, stalls: &[Stall]) -> Option<Cause> {
 }
 
 fn uses_v2(Case { round, .. }: Case) -> bool {
-    let mut members = round.seen.censuses.iter().flat_map(|(_, census)| census.watches.values().flatten());
-    members.any(|member| member.has_v2_client)
+    round.seen.censuses.iter().any(|(_, census)| census.has_v2_client())
 }
 
 /// What was stuck, followed by the connections in use that have then been silent for half of the limit. One of those

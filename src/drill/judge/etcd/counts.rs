@@ -12,7 +12,7 @@ use crate::drill::spec::Demand;
 use crate::record::outcome::{Outcome, Shortage};
 
 /// drill does not wait for a longer lease to be renewed or to end.
-const MAX_TTL: Duration = Duration::from_secs(60);
+pub(in crate::drill) const MAX_TTL: Duration = Duration::from_secs(60);
 /// A new leader renews every lease and adds its election timeout, so an earlier renewal may not be the service's.
 const LEADERS_RENEWAL: Duration = Duration::from_secs(1);
 
@@ -38,6 +38,10 @@ impl Census {
 
     pub(in crate::drill) fn of(&self, member: &str) -> Option<Watches> {
         *self.watches.get(member)?
+    }
+
+    pub(in crate::drill) fn has_v2_client(&self) -> bool {
+        self.watches.values().flatten().any(|member| member.has_v2_client)
     }
 
     fn watches_without(&self, excluded: &[String]) -> u64 {
@@ -72,9 +76,11 @@ pub(in crate::drill) fn are_leases_renewed(censuses: &[(Duration, Census)], sinc
 }
 
 pub(super) fn missing(round: &Recording) -> Option<Outcome> {
-    let limit = if round.demand == Demand::Recovery { round.limits.for_recovery() } else { round.limits.for_gaps() };
+    let limit = round.limit_to_work();
     let leases = round.seen.censuses.iter().flat_map(|(_, census)| census.short_leases());
-    let ttl = leases.map(|lease| lease.ttl).max().unwrap_or_default();
+    let longest_ttl = leases.map(|lease| lease.ttl).max().unwrap_or_default();
+    // The limit already includes the extra time.
+    let ttl = longest_ttl.saturating_sub(round.grace.unwrap_or_default().extra_time);
 
     let expected = round.before.counts;
     if let Some(shortage) = shortage(&watches(round), expected.watches, limit) {
@@ -85,13 +91,16 @@ pub(super) fn missing(round: &Recording) -> Option<Outcome> {
 
 /// Whether a count is too low but has time left, or a lease may be about to end.
 pub(super) fn are_undecided(round: &Recording) -> bool {
-    let expected = round.before.counts;
-    let is_short = |series: Vec<(Duration, u64)>, expected| series.last().map_or(0, |(_, count)| *count) < expected;
     let since = round.working_time().start.max(round.confirmed.clone().unwrap_or_default());
-    let is_complete = !is_short(watches(round), expected.watches)
-        && !is_short(keys(round), expected.keys.unwrap_or_default())
-        && are_leases_renewed(&round.seen.censuses, since, round.fault.end);
-    !is_complete && !round.limits.allows_offline && missing(round).is_none()
+    let are_safe = are_complete(round) && are_leases_renewed(&round.seen.censuses, since, round.fault.end);
+    !are_safe && !round.limits.allows_offline && missing(round).is_none()
+}
+
+/// Whether the latest reading has all watches and keys.
+pub(super) fn are_complete(round: &Recording) -> bool {
+    let expected = round.before.counts;
+    let latest = |series: Vec<(Duration, u64)>| series.last().map_or(0, |(_, count)| *count);
+    latest(watches(round)) >= expected.watches && latest(keys(round)) >= expected.keys.unwrap_or_default()
 }
 
 pub(super) fn has_lost_keys(round: &Recording) -> bool {

@@ -6,6 +6,7 @@
 mod causes;
 mod counts;
 mod doubts;
+mod grace;
 mod rules;
 mod strip;
 mod timing;
@@ -17,26 +18,33 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub(in crate::drill) use self::counts::{Census, Counts, are_leases_renewed};
+pub(in crate::drill) use self::counts::{Census, Counts, MAX_TTL, are_leases_renewed};
+pub(in crate::drill) use self::grace::Grace;
 use super::activity::{Connection, TimedExchange};
 use super::measured::Measured;
 use super::overdue::stuck_connections;
 use super::verdict::{Findings, MAX_STUCK};
 use super::{Activity, Assume, Evidence, FaultHistory, MARGIN, Pace, Trace, ms};
-use crate::drill::spec::{Demand, Effect, Limits};
+use crate::drill::spec::{Complication, Demand, Effect, Limits};
 use crate::inject::{Exchange, Flow};
-use crate::record::outcome::{CheckKind, Outcome};
+use crate::record::outcome::{CheckKind, Note, Outcome};
 use crate::record::{EtcdRound, EvidenceKind, MemberRoles, RoundReport, RoundResult};
 
 /// A shorter pause of drill does not let a pool close its idle connections.
 const POOL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Packets per second. Services that pause between their attempts send a third of this at most.
+const FLOOD_RATE: u64 = 100;
 
 /// All that the verdict depends on. Times count from the start of the round.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Recording {
     pub(in crate::drill) demand: Demand,
     pub(in crate::drill) effect: Effect,
+    pub(in crate::drill) complication: Option<Complication>,
+    /// They include the extra time of a grace period.
     pub(crate) limits: Limits,
+    pub(in crate::drill) grace: Option<Grace>,
     pub(in crate::drill) pace: Pace,
     pub(in crate::drill) before: BeforeFailure,
     pub(in crate::drill) fault: FaultHistory,
@@ -69,6 +77,8 @@ pub(in crate::drill) struct Observations {
     pub(in crate::drill) failed_check: Option<FailedCheck>,
     /// A check that has not had a run that counts.
     pub(in crate::drill) awaited_check: Option<CheckKind>,
+    #[serde(skip)]
+    pub(in crate::drill) notes: Vec<Note>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -117,6 +127,10 @@ impl Recording {
         serde_json::json!(contacts)
     }
 
+    fn is_start(&self) -> bool {
+        self.complication == Some(Complication::Start)
+    }
+
     fn has_watch_moved(&self) -> bool {
         (self.before.has_watch_on_victim && counts::has_new_watch(self)) || self.has_events()
     }
@@ -127,6 +141,11 @@ impl Recording {
 
     fn unusable(&self) -> BTreeSet<SocketAddr> {
         if self.demand == Demand::Failover { self.before.failing.clone() } else { BTreeSet::new() }
+    }
+
+    /// How much of the working time may pass before the service works.
+    fn limit_to_work(&self) -> Duration {
+        if self.demand == Demand::Recovery { self.limits.for_recovery() } else { self.limits.for_gaps() }
     }
 
     /// The time in which the service must show that it uses etcd: the failure, or the recovery from a total outage.
@@ -150,8 +169,16 @@ impl<'a> Case<'a> {
     }
 
     fn pass(self) -> Outcome {
+        let is_start = self.round.is_start();
+        if self.round.grace.is_some() && self.evidence.exit().is_some() {
+            return Outcome::Restarted { is_start };
+        }
         if self.round.demand == Demand::Recovery {
             return Outcome::Recovered(self.recovery_time().unwrap_or_default());
+        }
+        if is_start {
+            let first = self.round.working_streak().map_or(self.round.fault.ended(), |streak| streak.first);
+            return Outcome::Started(self.evidence.since_injection(first));
         }
         match self.failover_time() {
             Some(after) if after <= self.limit() => Outcome::FailedOver(after),
@@ -184,8 +211,26 @@ impl<'a> Case<'a> {
             report.stuck = stuck_connections(&[after, causes::suspects(self)].concat());
             report.stuck.truncate(MAX_STUCK);
         }
-        report.etcd = Some(EtcdRound { roles, each_second: strip::each_second(evidence), ..EtcdRound::default() });
+        let notes = self.notes(&outcome);
+        report.etcd =
+            Some(EtcdRound { roles, notes, each_second: strip::each_second(evidence), ..EtcdRound::default() });
         report.with_outcome(outcome)
+    }
+
+    fn notes(self, outcome: &Outcome) -> Vec<Note> {
+        let fault = &self.round.fault;
+        let mut notes = self.round.seen.notes.clone();
+        if outcome.result() == RoundResult::Passed && doubts::is_catching_up_unproven(self) {
+            notes.push(Note::CatchingUpUnproven);
+        }
+
+        // A refused attempt is one packet. A silent member gets far fewer, because each attempt waits.
+        let [packets, _]: [u64; 2] = fault.evidence.hits().unwrap_or_default().into();
+        let per_second = packets / fault.ended().saturating_sub(fault.injected).as_secs().max(1);
+        if self.round.effect == Effect::Blocked && per_second >= FLOOD_RATE {
+            notes.push(Note::Flood { per_second });
+        }
+        notes
     }
 
     fn limit(self) -> Duration {
@@ -202,7 +247,7 @@ impl<'a> Case<'a> {
     fn data_from_healthy(self) -> impl DoubleEndedIterator<Item = &'a TimedExchange> {
         let fault = self.evidence.fault;
         self.evidence.sockets.exchanges(Flow::Received).filter(move |timed| {
-            let is_healthy = !timed.exchange.is_peer || self.round.effect == Effect::Flapping;
+            let is_healthy = !timed.exchange.is_peer || self.round.effect.is_intermittent();
             is_healthy && timed.before > fault.active && timed.after < fault.ended()
         })
     }
@@ -224,7 +269,9 @@ impl<'a> Case<'a> {
 
     fn must_move(self) -> bool {
         let MemberRoles { members, members_in_use, .. } = &self.round.before.roles;
-        self.round.demand == Demand::Failover && members.iter().any(|member| members_in_use.contains(member))
+        self.round.demand == Demand::Failover
+            && !self.round.is_start()
+            && members.iter().any(|member| members_in_use.contains(member))
     }
 
     /// From the injection until the last sign of trouble with the victim. `None` if that lasted until the heal.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{Case, FailedCheck, Recording, counts};
 use crate::drill::judge::overdue::describe;
 use crate::drill::judge::stalls::{Stall, Stalled};
-use crate::drill::judge::{Assume, Evidence, FaultHistory, MARGIN, Pace, Streak};
+use crate::drill::judge::{Assume, Evidence, FaultHistory, MARGIN, Observed, Pace, Streak};
 use crate::drill::spec::Demand;
 use crate::inject::Flow;
 use crate::record::outcome::{Breach, Lapse, Moment, Outcome};
@@ -28,11 +28,13 @@ pub(super) fn is_any_broken(case: Case) -> bool {
         || not_reconnected(case).is_some()
 }
 
-pub(super) fn exited(Case { evidence, .. }: Case) -> Option<Outcome> {
+pub(super) fn exited(Case { round, evidence }: Case) -> Option<Outcome> {
     if evidence.limits.allows_restart {
         return None;
     }
-    let exit = evidence.exit()?;
+    let exit = evidence.trace.since(round.fault.requested).iter().find(|event| {
+        matches!(event.observed, Observed::Exit(_)) && !round.grace.is_some_and(|grace| grace.covers(event.at))
+    })?;
     Some(Outcome::Exited { when: moment(evidence.fault, exit.at), exit: exit.error()?.to_owned() })
 }
 

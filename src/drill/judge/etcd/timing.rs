@@ -25,8 +25,13 @@ impl Recording {
         if self.is_overloaded() || rules::is_any_broken(case) {
             return false;
         }
+        if self.is_in_grace() && !self.working_time().is_empty() {
+            return true;
+        }
         // A run of a check takes at most `--down`, and the one before it may not have counted.
-        if self.seen.awaited_check.is_some() && fault.end < fault.healed.unwrap_or(fault.planned_end) + fault.down * 2 {
+        let end_of_grace = self.grace.and_then(|grace| grace.until).unwrap_or_default();
+        let awaited_since = fault.healed.unwrap_or(fault.planned_end).max(end_of_grace);
+        if self.seen.awaited_check.is_some() && fault.end < awaited_since + fault.down * 2 {
             return true;
         }
         if fault.healed.is_some() { is_recovery_undecided(case) } else { is_failure_undecided(case) }

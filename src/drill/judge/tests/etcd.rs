@@ -7,7 +7,7 @@ use super::case::{Case, END, HTTP2_EVENT, OTHER, PEER, assert_fails, assert_hint
 use crate::cluster::{Lease, Watches};
 use crate::drill::judge::Observed;
 use crate::drill::judge::etcd::{BeforeFailure, Census, Counts, FailedCheck, Observations, Recording};
-use crate::drill::spec::{DrillKind, Effect, Plan};
+use crate::drill::spec::{DrillKind, Plan};
 use crate::inject::FaultEvidence;
 use crate::inject::Flow::{Received, Sent};
 use crate::record::MemberRoles;
@@ -27,11 +27,13 @@ fn unaware(kind: &str) -> Case {
         ..BeforeFailure::default()
     };
     // Under `Slow`, the peer provides the successes.
-    let mut case = Case::empty(if plan.effect() == Effect::Flapping { DrillKind::Slow } else { DrillKind::DeadHost });
+    let mut case = Case::empty(if plan.effect().is_intermittent() { DrillKind::Slow } else { DrillKind::DeadHost });
     case.limits.gap = Some(ms(5000));
     case.etcd = Some(Box::new(Recording {
         demand: plan.demand,
         effect: plan.effect(),
+        complication: plan.complication(),
+        grace: None,
         limits: case.limits,
         pace: case.pace(),
         before,

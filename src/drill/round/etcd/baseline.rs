@@ -7,7 +7,7 @@ use anyhow::{Result, anyhow, bail};
 use super::{MAX_ATTEMPTS, State};
 use crate::drill::client::{Check, Client, Messages, Overlap};
 use crate::drill::context::RoundContext;
-use crate::drill::etcd::Etcd;
+use crate::drill::etcd::{Etcd, History};
 use crate::drill::round::{Execution, Shared};
 use crate::drill::spec::{Drill, Round};
 use crate::error;
@@ -78,7 +78,19 @@ impl State<'_> {
         report.map_err(|error| anyhow!("{error:#}; --out DIR saves all output"))
     }
 
+    fn set_up(&mut self, execution: &mut Execution) -> Result<()> {
+        let drill = execution.drill;
+        let Some(command) = drill.etcd.as_ref().and_then(|options| options.setup.as_ref()) else { return Ok(()) };
+        execution.phase("running --setup");
+        execution.client.set_up(command, drill.limits.timeout, execution.context.cancel)?;
+        if let Ok(history) = History::of(self.etcd) {
+            self.setup_leases = history.leases()?.iter().map(|lease| lease.id).collect();
+        }
+        execution.client.start_new_log().map(drop)
+    }
+
     fn observe(&mut self, execution: &mut Execution) -> Result<RoundReport> {
+        self.set_up(execution)?;
         execution.phase(if execution.drill.command.is_some() { "starting the service" } else { "sending requests" });
         let length = BASELINE.min(execution.drill.down);
         let mut attempt = 1;

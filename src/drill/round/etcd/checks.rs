@@ -15,9 +15,24 @@ pub(super) struct CheckResult {
 }
 
 impl Turn<'_, '_> {
-    pub(super) fn update_checks(&mut self, Recording { fault, seen, effect, demand, .. }: &mut Recording) {
+    /// Ends the grace period if it is over. The runs of `--always` in it do not count.
+    pub(super) fn update_grace(&mut self, round: &mut Recording) {
+        let client = &mut *self.execution.client;
+        let last_run = client.always.as_ref().and_then(|always| always.runs.last());
+        if round.is_grace_over(last_run.is_none_or(|run| run.failure.is_none()))
+            && let Some(grace) = &mut round.grace
+        {
+            grace.until = Some(client.now());
+            client.may_exit = false;
+            client.log().missed_error = None;
+        }
+        self.state.forgive_always(client);
+    }
+
+    pub(super) fn update_checks(&mut self, Recording { fault, seen, effect, demand, grace, .. }: &mut Recording) {
         let start = self.execution.client.log().start;
-        let always = self.judge_always(Some(start + fault.earliest_recovery()));
+        let end_of_grace = grace.and_then(|grace| grace.until).unwrap_or_default();
+        let always = self.judge_always(Some(start + fault.earliest_recovery().max(end_of_grace)));
         let when_alone = self.judge_when_alone(start + fault.planned_end);
         let has_quorum = fault.healed.is_some() || !effect.is_real() || *demand != Demand::Recovery;
         seen.failed_check = seen.failed_check.take().or(always.failed).or(when_alone.failed);

@@ -2,32 +2,35 @@
 //! what an earlier round has broken must not be blamed on a later one, nor be lost.
 //!
 //! `warm_up` waits for a steady cluster and a working service, `turn` records one failure, and `steps` acts on the
-//! members.
+//! members. `history` has the steps on etcd's data, and `starts` those that restart the service.
 
 mod baseline;
 mod checks;
+mod history;
+mod starts;
 mod steps;
 mod turn;
 mod usage;
 mod warm_up;
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
 use self::baseline::start_client;
+use self::starts::UsualStart;
 use self::usage::Usage;
 use super::{Execution, Shared, record_report, server_ports};
 use crate::cluster::Aliases;
 use crate::drill::client::Client;
 use crate::drill::context::RoundContext;
-use crate::drill::etcd::{CensusLog, Etcd, HealthLog};
+use crate::drill::etcd::{CensusLog, Etcd, HealthLog, LeaseId};
 use crate::drill::judge::Pace;
-use crate::drill::judge::etcd::Counts;
-use crate::drill::spec::{Plan, Round};
+use crate::drill::judge::etcd::{Counts, Grace};
+use crate::drill::spec::{Plan, Round, Victims};
 use crate::inject::Sockets;
-use crate::record::outcome::Outcome;
+use crate::record::outcome::{Note, Outcome};
 use crate::record::{RoundReport, RoundResult};
 use crate::recorded_run::Failure;
 
@@ -48,6 +51,10 @@ struct State<'a> {
     pace: Pace,
     /// The private lab's counts before the first fault.
     counts: Option<Counts>,
+    /// The leases of `--setup`, which do not belong to the service.
+    setup_leases: Vec<LeaseId>,
+    /// Measured before the first start round.
+    usual_start: Option<UsualStart>,
     usage: Usage,
     /// The members that the service has left during their failure, each with the time of the heal.
     left: BTreeMap<String, Instant>,
@@ -61,12 +68,13 @@ struct State<'a> {
     turns: Turns,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(PartialEq)]
 enum Condition {
     Sound,
     /// A round has reported a problem, which may still be there.
     Damaged,
-    Lost,
+    /// With the outcome of all remaining rounds.
+    Lost(Box<Outcome>),
 }
 
 /// The members that get a turn in the current round.
@@ -82,6 +90,15 @@ struct Turn<'a, 'b> {
     execution: Execution<'a>,
     state: &'a mut State<'b>,
     plan: &'static Plan,
+}
+
+/// What a step adds to the recording.
+#[derive(Default)]
+struct Executed {
+    /// When it took effect.
+    at: Duration,
+    grace: Option<Grace>,
+    note: Option<Note>,
 }
 
 /// Why an attempt at a turn has no recording to report.
@@ -112,6 +129,8 @@ impl<'a> EtcdRounds<'a> {
             census,
             pace: Pace::default(),
             counts: None,
+            setup_leases: Vec::new(),
+            usual_start: None,
             usage: Usage::new(),
             left: BTreeMap::new(),
             disturbed: Instant::now(),
@@ -157,7 +176,10 @@ impl<'a> EtcdRounds<'a> {
             Some(plan) => RoundReport { kind: plan.name, ..Turn { execution, state: &mut self.state, plan }.run()? },
             None => self.state.without_fault(execution)?,
         };
-        record_report(context, self.state.turns.conclude(report))
+        record_report(
+            context,
+            self.state.turns.conclude(report, plan.is_some_and(|plan| plan.victims == Victims::InUse)),
+        )
     }
 
     /// Ends the service, if drill has started it.
@@ -171,11 +193,13 @@ impl Turn<'_, '_> {
         if let Err(obstacle) = self.state.etcd.check_needs(self.plan) {
             return Ok(RoundReport::default().with_outcome(Outcome::Unavailable(format!("{obstacle:#}"))));
         }
-        if self.state.service == Condition::Lost {
-            return Ok(RoundReport::default().with_outcome(Outcome::NotRun));
+        if let Condition::Lost(outcome) = &self.state.service {
+            return Ok(RoundReport::default().with_outcome(*outcome.clone()));
         }
 
         let report = self.run_attempts();
+        self.execution.client.may_exit = false;
+        self.spare_requests_for(Duration::ZERO);
         let trace = self.execution.client.log().trace.clone();
         let healed = self.execution.heal();
         let log = self.execution.record(&trace);
@@ -186,10 +210,14 @@ impl Turn<'_, '_> {
         details.log = self.execution.context.record.is_saved().then_some(log);
         let has_not_recovered = report.packets.is_some() && report.recovery_ms.is_none();
         self.state.service = match details.outcome {
-            Outcome::ServiceDown { .. } => Condition::Lost,
-            Outcome::WatchesMissing(_) | Outcome::KeysMissing(_) | Outcome::Unhealthy(_) | Outcome::Paused(_) => {
-                Condition::Damaged
-            }
+            Outcome::ServiceDown { .. } => Condition::Lost(Box::new(Outcome::NotRun)),
+            Outcome::StartsOnlyOnce { .. } => Condition::Lost(Box::new(details.outcome.clone())),
+            Outcome::NotStaged(_)
+            | Outcome::NotConfirmed(_)
+            | Outcome::WatchesMissing(_)
+            | Outcome::KeysMissing(_)
+            | Outcome::Unhealthy(_)
+            | Outcome::Paused(_) => Condition::Damaged,
             _ if has_not_recovered || report.result == RoundResult::Failed => Condition::Damaged,
             _ => return Ok(report),
         };
@@ -235,12 +263,13 @@ impl Turns {
 
     /// A turn that has not affected a working service is skipped if another one tests the round. Any other turn that
     /// does not pass is the last.
-    fn conclude(&mut self, mut report: RoundReport) -> RoundReport {
+    fn conclude(&mut self, mut report: RoundReport, tests_each_member: bool) -> RoundReport {
         if is_harmless_miss(&report) && (self.has_passed || !self.pending.is_empty()) {
             report = report.with_outcome(Outcome::NotUsed);
         }
         self.has_passed |= report.result == RoundResult::Passed;
-        if self.pending.is_empty() || matches!(report.result, RoundResult::Failed | RoundResult::Untested) {
+        let is_complete = self.pending.is_empty() || (self.has_passed && !tests_each_member);
+        if is_complete || matches!(report.result, RoundResult::Failed | RoundResult::Untested) {
             *self = Self::default();
         }
         report

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use super::{Stop, Turn};
+use super::{Executed, Stop, Turn};
 use crate::cleanup::verb::Verb;
 use crate::drill::context::RoundContext;
 use crate::drill::judge::etcd::are_leases_renewed;
 use crate::drill::round::Execution;
-use crate::drill::spec::{Round, Step};
+use crate::drill::spec::{Effect, Round, Step};
 use crate::fault::{FaultRequest, FlapSchedule, Kind, Lifetime, PartitionRequest, PeerSpec};
 use crate::inject::{Sockets, apply_flap};
 use crate::linux::snapshot::Snapshot;
@@ -31,8 +31,11 @@ const FLAP: FlapSchedule = FlapSchedule {
     total: None,
 };
 
+/// The shortest time for which a member stays down in a rolling restart.
+const UPGRADE_TIME: Duration = Duration::from_secs(2);
+
 impl Execution<'_> {
-    fn while_polling<T: Send>(&mut self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    pub(super) fn while_polling<T: Send>(&mut self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         thread::scope(|scope| {
             let worker = start_in(scope, work)?;
             let polled = self.wait(|_, _| worker.is_finished());
@@ -65,29 +68,46 @@ impl Turn<'_, '_> {
         }
     }
 
-    /// Returns when the step took effect.
-    pub(super) fn execute(&mut self, step: Step, victims: &[String], rules: Option<Prepared>) -> Result<Duration> {
+    pub(super) fn execute(
+        &mut self,
+        step: Step,
+        victims: &[String],
+        rules: Option<Prepared>,
+    ) -> Result<Executed, Stop> {
+        let faults = self.execution.context.faults;
+        let mut executed = Executed { at: self.execution.client.sample()?, ..Executed::default() };
+        match step {
+            Step::Fault(_) | Step::Flap(_) | Step::Isolate | Step::Unplug => executed.at = self.commit(rules)?,
+            Step::StartUnder(_) => {
+                self.stop_service()?;
+                self.commit(rules)?;
+                executed = self.start_service(victims)?;
+            }
+            Step::Heal => self.execution.while_polling(|| faults.heal(|_| true))?,
+            Step::Node(verb) => self.apply(verb, victims)?,
+            Step::Roll => self.roll(victims)?,
+            Step::MoveLeader => self.move_leader_off(victims)?,
+            Step::AwaitQuorum => executed.at = self.await_quorum()?,
+            Step::EndLeases => executed = self.end_leases()?,
+            Step::Compact => executed.note = self.compact()?,
+            Step::Snapshot => self.save_snapshot()?,
+            Step::Restore => self.restore()?,
+        }
+        Ok(executed)
+    }
+
+    fn commit(&mut self, rules: Option<Prepared>) -> Result<Duration> {
         let context = self.execution.context;
         let title = self.plan.name;
-        self.execution.client.sample()?;
-        let mut time = Instant::now();
-        match step {
-            Step::Fault(_) | Step::Flap(_) | Step::Isolate | Step::Unplug => {
-                let rules = rules.context("internal error: the step was not prepared")?;
-                time = self.execution.while_polling(|| context.faults.commit(&context.step, title, rules))?;
-            }
-            Step::Heal => self.execution.while_polling(|| context.faults.heal(|_| true))?,
-            Step::Node(verb) => self.apply(verb, victims)?,
-            Step::MoveLeader => self.move_leader_off(victims)?,
-            Step::AwaitQuorum => time = self.await_quorum()?,
-        }
+        let rules = rules.context("internal error: the step was not prepared")?;
+        let time = self.execution.while_polling(|| context.faults.commit(&context.step, title, rules))?;
         Ok(time - self.execution.client.log().start)
     }
 
     fn subject(&self, step: Step, victims: &[String]) -> Option<Subject> {
         let drill = self.execution.drill;
         let subject = match step {
-            Step::Fault(kind) | Step::Flap(kind) => {
+            Step::Fault(kind) | Step::Flap(kind) | Step::StartUnder(kind) => {
                 let example = Round { kind: Some(kind), ..*self.execution.round }.faults().pop()?;
                 let request = FaultRequest { peers: self.state.etcd.peers_of(victims).into(), ..example };
                 Subject::Fault { request, selectors: drill.selectors.clone(), seed: 0 }
@@ -115,7 +135,7 @@ impl Turn<'_, '_> {
                     seed: 0,
                 }
             }
-            Step::Heal | Step::Node(_) | Step::MoveLeader | Step::AwaitQuorum => return None,
+            _ => return None,
         };
         Some(subject)
     }
@@ -146,6 +166,42 @@ impl Turn<'_, '_> {
         self.execution.while_polling(|| apply_to_nodes(verb, victims, &actions, guard, record, cancel))
     }
 
+    /// Stops the next member only once the cluster is healthy again.
+    fn roll(&mut self, victims: &[String]) -> Result<(), Stop> {
+        let health = self.state.health;
+        self.state.previous = self.plan.name;
+        for victim in victims.chunks(1) {
+            self.execution.phase(&format!("restarting {}", victim[0]));
+            self.steer_checks_away_from(victim)?;
+            self.apply(Verb::Stop, victim)?;
+            let was_down = self.confirm_stop(victim)?;
+            let found = health.summary();
+            self.abandon_request_without_quorum();
+
+            self.apply(Verb::Start, victim)?;
+            self.state.disturbed = Instant::now();
+            if !was_down {
+                return Err(Outcome::NotConfirmed(found).into());
+            }
+            if self.wait_for_steady_cluster()?.is_none() {
+                return Err(Outcome::Unhealthy(health.summary()).into());
+            }
+        }
+        Ok(())
+    }
+
+    fn confirm_stop(&mut self, victim: &[String]) -> Result<bool> {
+        let stopped = Instant::now();
+        let health = self.state.health;
+        let timeout = self.execution.drill.limits.timeout;
+        let mut is_down = false;
+        self.execution.wait(|_, _| {
+            is_down = health.confirmation(Effect::Down, victim, stopped).is_some();
+            stopped.elapsed() > if is_down { UPGRADE_TIME } else { timeout }
+        })?;
+        Ok(is_down)
+    }
+
     /// The new leader renews every lease as well, so this waits until the service has renewed its own.
     fn move_leader_off(&mut self, victims: &[String]) -> Result<()> {
         let etcd = self.state.etcd;
@@ -171,7 +227,7 @@ impl Turn<'_, '_> {
         self.execution.wait(|log, now| are_leases_renewed(&census.since(log.start), moved, now))
     }
 
-    fn await_quorum(&mut self) -> Result<Instant> {
+    fn await_quorum(&mut self) -> Result<Duration> {
         let start = Instant::now();
         let health = self.state.health;
         let timeout = self.execution.drill.limits.timeout;
@@ -181,6 +237,6 @@ impl Turn<'_, '_> {
             .with_context(|| format!("etcd has no quorum after its restart: {}", health.summary()))?;
         let returned = found - self.execution.client.log().start;
         self.execution.marks.push((returned, "quorum"));
-        Ok(found)
+        Ok(returned)
     }
 }

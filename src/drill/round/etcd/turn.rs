@@ -4,11 +4,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use super::starts::WRITE_TIME;
 use super::usage::connected;
-use super::{Stop, Turn, is_harmless_miss};
+use super::{Executed, Stop, Turn, is_harmless_miss};
 use crate::drill::judge::FaultHistory;
 use crate::drill::judge::etcd::{BeforeFailure, Observations, Recording};
-use crate::drill::spec::{Demand, DrillKind, Step, Victims};
+use crate::drill::spec::{Demand, DrillKind, Effect, Step, Victims};
 use crate::record::{RoundReport, RoundResult};
 
 /// Limits how often the judge is asked.
@@ -18,7 +19,10 @@ const SAVE_RECORDINGS: &str = "PLAYDEAD_TEST_RECORDINGS";
 
 impl Turn<'_, '_> {
     pub(super) fn attempt(&mut self) -> Result<RoundReport, Stop> {
-        let working_since = self.warm_up()?;
+        let mut working_since = self.warm_up()?;
+        if self.plan.starts_service() && self.state.usual_start.is_none() {
+            working_since = self.measure_start(working_since)?;
+        }
         let before = self.survey(working_since)?;
         let prints_error_words_normally = self.execution.client.log().missed_error.is_some();
 
@@ -56,28 +60,39 @@ impl Turn<'_, '_> {
         self.require_steady_start(victims, working_since)?;
 
         let requested = self.execution.client.sample()?;
-        let injected = self.execute(failure, victims, rules)?.max(requested);
-        let active = self.execution.client.sample()?;
+        let executed = self.execute(failure, victims, rules)?;
+        let completed = self.execution.client.sample()?;
+        let times = match failure {
+            // The service is already being tested during these steps.
+            Step::Roll | Step::StartUnder(_) => [executed.at; 3],
+            _ => [requested, executed.at.max(requested), completed],
+        };
 
         // To the measurements, every failure is like a dead host: it ends, and the peer keeps its connections.
         let drill = self.execution.drill;
-        let mut fault =
-            FaultHistory::new(DrillKind::DeadHost, working_since, drill.down, [requested, injected, active]);
+        let down = drill.down + executed.grace.unwrap_or_default().extra_time;
+        let working_since = if self.plan.starts_service() { executed.at } else { working_since };
+        let mut fault = FaultHistory::new(DrillKind::DeadHost, working_since, down, times);
+        fault.planned_end = fault.planned_end.max(completed);
         fault.server_ports = before.failing.iter().map(std::net::SocketAddr::port).collect();
-        Ok(Recording {
+        let mut round = Recording {
             demand: self.plan.demand,
             effect: self.plan.effect(),
+            complication: self.plan.complication(),
             limits: drill.limits,
+            grace: None,
             pace: self.state.pace,
             before,
             fault,
-            confirmed: Ok(active),
+            confirmed: Ok(completed),
             seen: Observations::default(),
-        })
+        };
+        executed.add_to(&mut round);
+        Ok(round)
     }
 
     /// A check that still had a failing member among its endpoints could fail through no fault of the service.
-    fn steer_checks_away_from(&mut self, victims: &[String]) -> Result<()> {
+    pub(super) fn steer_checks_away_from(&mut self, victims: &[String]) -> Result<()> {
         self.execution.client.set_healthy_endpoints(self.state.etcd.endpoints_without(victims));
         let now = Instant::now();
         self.execution.wait_for_client(|client| !client.has_check_from_before(now))
@@ -110,8 +125,19 @@ impl Turn<'_, '_> {
         Ok(())
     }
 
-    fn end_failure(&mut self, round: &mut Recording) -> Result<()> {
-        let victims = &round.before.roles.members;
+    /// Keeps the pending request, so that the service has to catch up with a write that it has missed.
+    fn keep_missed_write(&mut self) -> Result<()> {
+        self.spare_requests_for(self.execution.drill.limits.timeout);
+        let now = Instant::now();
+        self.execution
+            .wait_for_client(|client| client.request_running_since().unwrap_or(now).min(now).elapsed() > WRITE_TIME)
+    }
+
+    fn end_failure(&mut self, round: &mut Recording) -> Result<(), Stop> {
+        if round.complication.is_some() {
+            self.keep_missed_write()?;
+        }
+        let victims = &round.before.roles.members.clone();
         let etcd = self.state.etcd;
         let ended = self.execution.client.log().sockets.ended_connections();
         if etcd.is_private()
@@ -128,7 +154,9 @@ impl Turn<'_, '_> {
         }
 
         for &step in self.plan.end {
-            round.fault.healed = Some(self.execute(step, victims, None)?);
+            let executed = self.execute(step, victims, None)?;
+            round.fault.healed = Some(executed.at);
+            executed.add_to(round);
         }
         for part in self.execution.context.faults.healed_evidence() {
             round.fault.evidence.add(part);
@@ -141,23 +169,35 @@ impl Turn<'_, '_> {
     }
 
     fn await_recovery(&mut self, round: &mut Recording) -> Result<()> {
-        let mut plans = self.execution.drill.etcd.iter().flat_map(|options| &options.plans);
-        let last_plan = plans.rfind(|plan| self.state.etcd.check_needs(plan).is_ok());
-        if last_plan.is_some_and(|plan| plan.name == self.plan.name) && self.state.turns.pending.is_empty() {
-            // No later round would notice damage that appears soon after this one.
-            round.pace.settle += round.limits.for_gaps();
-        }
-
         self.execution.phase("healed; waiting for recovery");
-        self.spare_requests_for(round.limits.for_recovery() + JUDGE_INTERVAL * 2);
+        let must_catch_up = !self.plan.starts_service() || self.usual_start()?.serves_earlier_requests;
+        self.spare_requests_for(if must_catch_up {
+            round.limits.for_recovery() + JUDGE_INTERVAL * 2
+        } else {
+            Duration::ZERO
+        });
+
         let unchecked_failure = round.seen.awaited_check;
         self.observe_until_decided(round)?;
+        if self.is_last_turn_of_this_run() {
+            // No later round would notice damage that appears soon after this one.
+            round.pace.settle += self.execution.drill.limits.for_gaps();
+            self.observe_until_decided(round)?;
+        }
         round.seen.awaited_check = unchecked_failure.or(round.seen.awaited_check);
-        self.spare_requests_for(Duration::ZERO);
         Ok(())
     }
 
-    fn spare_requests_for(&mut self, time: Duration) {
+    /// Whether drill stops the service next.
+    fn is_last_turn_of_this_run(&self) -> bool {
+        let plans = self.execution.drill.etcd.iter().flat_map(|options| &options.plans);
+        let mut later = plans.skip_while(|plan| plan.name != self.plan.name).skip(1);
+        let next = later.find(|plan| self.state.etcd.check_needs(plan).is_ok());
+        let has_next_turn = self.plan.victims == Victims::InUse && !self.state.turns.pending.is_empty();
+        !has_next_turn && next.is_none_or(|plan| plan.starts_service())
+    }
+
+    pub(super) fn spare_requests_for(&mut self, time: Duration) {
         if let Some(requests) = &mut self.execution.client.requests {
             requests.spared_until = Instant::now() + time;
         }
@@ -170,33 +210,44 @@ impl Turn<'_, '_> {
             if round.effect.is_real() {
                 self.follow_cluster(round);
             }
-            self.update_checks(round);
-            if self.execution.client.last_poll < round.fault.planned_end {
-                continue;
+            if round.is_in_grace() || self.execution.client.last_poll >= round.fault.planned_end {
+                self.copy_observations(round);
             }
-
-            let log = self.execution.client.log();
-            round.fault.end = self.execution.client.last_poll;
-            round.seen.trace = log.trace.clone();
-            round.seen.sockets = log.sockets.clone();
-            round.seen.censuses = self.state.census.since(log.start);
-            drop(log);
+            if round.is_in_grace() {
+                self.update_grace(round);
+            }
+            if !round.is_in_grace() {
+                self.update_checks(round);
+            }
             if !round.is_undecided() {
                 return Ok(());
             }
         }
     }
 
+    fn copy_observations(&self, round: &mut Recording) {
+        let log = self.execution.client.log();
+        round.fault.end = self.execution.client.last_poll;
+        round.seen.trace = log.trace.clone();
+        round.seen.sockets = log.sockets.clone();
+        round.seen.censuses = self.state.census.since(log.start);
+    }
+
     fn follow_cluster(&mut self, round: &mut Recording) {
-        let client = &mut *self.execution.client;
         let health = self.state.health;
-        if round.fault.healed.is_none() {
-            let start = client.log().start;
+        // A rolling restart has confirmed each of its stops.
+        if round.fault.healed.is_none() && round.effect != Effect::Rolling {
+            let start = self.execution.client.log().start;
             let confirmed = health.confirmation(round.effect, &round.before.roles.members, start + round.fault.active);
             round.confirmed = confirmed.map(|at| at - start).ok_or_else(|| health.summary());
         }
-        // A script whose write has failed for lack of a quorum may wait for that write forever.
-        if client.request_running_since().is_some_and(|started| health.has_regained_quorum(started)) {
+        self.abandon_request_without_quorum();
+    }
+
+    /// A script whose write has failed for lack of a quorum may wait for that write forever.
+    pub(super) fn abandon_request_without_quorum(&mut self) {
+        let client = &mut *self.execution.client;
+        if client.request_running_since().is_some_and(|started| self.state.health.has_regained_quorum(started)) {
             client.abandon_requests();
         }
     }
@@ -215,5 +266,14 @@ impl Turn<'_, '_> {
                 .file(format!("output/{}.json", context.step), &serde_json::to_vec(&(self.plan.name, round))?);
         }
         Ok(())
+    }
+}
+
+impl Executed {
+    fn add_to(self, round: &mut Recording) {
+        round.seen.notes.extend(self.note);
+        if let Some(grace) = self.grace {
+            round.begin_grace(grace);
+        }
     }
 }

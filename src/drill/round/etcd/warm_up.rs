@@ -1,6 +1,7 @@
 //! Waits for a steady cluster and a working service, and finds how the service uses the members.
 
-use std::time::{Duration, Instant};
+use std::cmp::Reverse;
+use std::time::Duration;
 
 use anyhow::Result;
 
@@ -9,7 +10,7 @@ use super::{Condition, State, Stop, Turn};
 use crate::drill::client::{Client, Log};
 use crate::drill::judge::etcd::{BeforeFailure, Counts, FailedCheck};
 use crate::drill::judge::{Observed, Pace};
-use crate::drill::spec::Victims;
+use crate::drill::spec::{Demand, Victims};
 use crate::inject::describe_contacts;
 use crate::record::MemberRoles;
 use crate::record::outcome::Outcome;
@@ -76,22 +77,27 @@ impl Turn<'_, '_> {
         let was_restarted = drill.command.is_some();
         if was_restarted {
             self.execution.phase("the service did not recover; restarting it");
-            self.execution.client.end()?;
-            self.state.usage.forget_before(&self.state.etcd.names(), Instant::now());
-            self.state.left.clear();
-            if let Some(since) = self.wait_until_sound(drill.limits.timeout)? {
-                if !self.wait_for_counts(limit)? {
-                    // The service has created some keys or watches only at its first start.
-                    self.state.counts = None;
-                }
+            self.stop_service()?;
+            self.execution.client.start_after(Duration::ZERO);
+            if let Some(since) = self.wait_for_new_run(drill.limits.timeout)? {
                 return Ok(since);
             }
         }
         Err(Outcome::ServiceDown { since: self.state.previous, was_restarted, error: self.last_error() }.into())
     }
 
+    /// Waits for a service that has been started again without a fault. Returns the time since which it has worked.
+    pub(super) fn wait_for_new_run(&mut self, timeout: Duration) -> Result<Option<Duration>, Stop> {
+        let since = self.wait_until_sound(timeout)?;
+        if since.is_some() && !self.wait_for_counts(self.execution.drill.limits.for_recovery())? {
+            // The service has created some keys or watches only at its first start.
+            self.state.counts = None;
+        }
+        Ok(since)
+    }
+
     /// Returns the start of the service's streak. The service may have become slower than it was without a fault.
-    fn wait_until_working(&mut self, since: Duration, timeout: Duration) -> Result<Option<Duration>, Stop> {
+    pub(super) fn wait_until_working(&mut self, since: Duration, timeout: Duration) -> Result<Option<Duration>, Stop> {
         if self.execution.client.has_exited_for_good() {
             return Ok(None);
         }
@@ -176,16 +182,31 @@ impl Turn<'_, '_> {
             }
             Victims::Leader => vec![self.state.health.leader().ok_or(Stop::Retry)?],
             Victims::InUse => vec![self.state.turns.take(&roles.members_in_use)],
+            Victims::Busiest => vec![self.state.turns.take(&self.busiest_first(&roles))],
+            Victims::Majority => majority_without(etcd.names(), &self.busiest_first(&roles)[0]),
+            Victims::FirstContact => vec![self.usual_start()?.first_contact.clone()],
         };
+        let affected = if self.plan.demand == Demand::Recovery { etcd.names() } else { roles.members.clone() };
         Ok(BeforeFailure {
-            failing: etcd.endpoints_of(&roles.members),
+            failing: etcd.endpoints_of(&affected),
             unused: etcd.endpoints_of(&unused),
             avoided: self.state.left.keys().filter(|member| unused.contains(member)).cloned().collect(),
             counts: self.expected_counts()?,
             is_shared: !etcd.is_private(),
-            has_watch_on_victim: roles.members.iter().any(|member| self.state.has_watch_on(member)),
+            has_watch_on_victim: affected.iter().any(|member| self.state.has_watch_on(member)),
             roles,
         })
+    }
+
+    /// The members in use: first those with a busy watch, then those with a quiet one, and each by their traffic.
+    fn busiest_first(&self, roles: &MemberRoles) -> Vec<String> {
+        let log = self.execution.client.log();
+        let mut members = roles.members_in_use.clone();
+        members.sort_by_cached_key(|member| {
+            let traffic = log.sockets.count_receipts(&self.state.etcd.endpoints_of(std::slice::from_ref(member)));
+            Reverse((roles.watched_members.contains(member), self.state.has_watch_on(member), traffic))
+        });
+        members
     }
 
     /// Waits until the service has used a member, and its watches have had the events that show them to be streams.
@@ -205,7 +226,7 @@ impl Turn<'_, '_> {
 
     /// The private lab's counts before the first fault. Other counts may include other clients or the remains of a
     /// fault, so they show only that the service must have at least one watch or key.
-    fn expected_counts(&mut self) -> Result<Counts, Stop> {
+    pub(super) fn expected_counts(&mut self) -> Result<Counts, Stop> {
         let census = self.state.census;
         if self.state.etcd.is_private() && self.state.counts.is_none() {
             let deadline = self.execution.client.now() + self.execution.drill.limits.timeout;
@@ -238,6 +259,14 @@ impl State<'_> {
         let mut recent = readings.iter().rev().take(2);
         recent.any(|now| if is_exact { now.open > 0 } else { now.has_new_since(&readings[0]) })
     }
+}
+
+/// The fewest members whose loss leaves `survivor` without a quorum.
+fn majority_without(mut members: Vec<String>, survivor: &str) -> Vec<String> {
+    let count = members.len().div_ceil(2);
+    members.retain(|member| member != survivor);
+    members.truncate(count);
+    members
 }
 
 fn exit(log: &Log, since: Duration) -> Option<String> {

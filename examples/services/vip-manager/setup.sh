@@ -1,0 +1,3 @@
+#!/bin/sh
+# Makes this node the leader.
+exec etcdctl put /leader me

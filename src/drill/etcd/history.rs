@@ -1,0 +1,117 @@
+//! Revokes leases, compacts and restores. Each destroys data, so a [`History`] exists only for the private lab.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+
+use super::{ETCDCTL_ENDPOINTS, Etcd};
+use crate::lab::Backup;
+
+/// `playdead`, in base64. Writing it advances the revision.
+const FILLER_KEY: &str = "cGxheWRlYWQ=";
+/// The underscore hides it from listings and watches.
+const V2_FILLER_DIRECTORY: &str = "_playdead";
+/// The number of events that the v2 API keeps.
+const V2_HISTORY: usize = 1000;
+/// The writes after a restore must not bring the revision back to one that the service has seen.
+const LOST_REVISIONS: usize = 500;
+
+pub(in crate::drill) type LeaseId = i64;
+
+pub(in crate::drill) struct GrantedLease {
+    pub(in crate::drill) id: LeaseId,
+    pub(in crate::drill) ttl: Duration,
+    pub(in crate::drill) has_keys: bool,
+}
+
+pub(in crate::drill) struct History<'a> {
+    etcd: &'a Etcd,
+    lab: &'a str,
+}
+
+impl<'a> History<'a> {
+    pub(in crate::drill) fn of(etcd: &'a Etcd) -> Result<Self> {
+        let lab = etcd.lab.as_ref().context("this round destroys data, so it runs only in the private lab")?;
+        Ok(Self { etcd, lab: &lab.name })
+    }
+
+    pub(in crate::drill) fn leases(&self) -> Result<Vec<GrantedLease>> {
+        let list = self.request("/v3/lease/leases", &json!({}))?;
+        let mut leases = Vec::new();
+        for entry in list["leases"].as_array().into_iter().flatten() {
+            leases.extend(self.lease(number(&entry["ID"]).context("a lease has no ID")?)?);
+        }
+        Ok(leases)
+    }
+
+    /// `None` if the lease has ended.
+    fn lease(&self, id: LeaseId) -> Result<Option<GrantedLease>> {
+        let reply = self.request("/v3/lease/timetolive", &json!({ "ID": id.to_string(), "keys": true }))?;
+        let Some(seconds) = number(&reply["grantedTTL"]) else { return Ok(None) };
+        let ttl = Duration::from_secs(seconds.unsigned_abs());
+        Ok(Some(GrantedLease { id, ttl, has_keys: reply["keys"].is_array() }))
+    }
+
+    pub(in crate::drill) fn revoke(&self, id: LeaseId) -> Result<()> {
+        match self.request("/v3/lease/revoke", &json!({ "ID": id.to_string() })) {
+            Err(error) if self.lease(id)?.is_some() => Err(error.context("cannot revoke a lease")),
+            _ => Ok(()),
+        }
+    }
+
+    /// A watch can still start at the compacted revision, so this must be later than the service's next one.
+    pub(in crate::drill) fn compact(&self) -> Result<()> {
+        let revision = self.advance(2)?;
+        self.request("/v3/kv/compaction", &json!({ "revision": revision, "physical": true }))
+            .context("cannot compact")?;
+        Ok(())
+    }
+
+    /// The v2 API has no compaction, but keeps only its latest events.
+    pub(in crate::drill) fn overflow_v2_history(&self) -> Result<()> {
+        let member = self.etcd.member(&self.etcd.names()[0])?;
+        for _ in 0..=V2_HISTORY {
+            member.add_v2_key(V2_FILLER_DIRECTORY).context("cannot write to the v2 API")?;
+        }
+        Ok(())
+    }
+
+    pub(in crate::drill) fn backup(&self) -> Result<Backup> {
+        Backup::of(self.lab)
+    }
+
+    /// Also writes the revisions that a restore will lose.
+    pub(in crate::drill) fn save_snapshot(&self) -> Result<()> {
+        let mut environment = self.etcd.environment();
+        environment.insert(ETCDCTL_ENDPOINTS.into(), self.etcd.endpoints_without(&self.etcd.names()[1..]));
+        self.backup()?.save(&environment)?;
+        self.advance(LOST_REVISIONS).map(drop)
+    }
+
+    /// Leaves no key behind. Returns the new revision.
+    fn advance(&self, revisions: usize) -> Result<Value> {
+        let key = json!({ "key": FILLER_KEY });
+        for _ in 1..revisions {
+            self.request("/v3/kv/put", &key)?;
+        }
+        Ok(self.request("/v3/kv/deleterange", &key)?["header"]["revision"].take())
+    }
+
+    /// Tries each member, because a request can time out on a busy machine.
+    fn request(&self, path: &str, body: &Value) -> Result<Value> {
+        let mut last_error = None;
+        for name in self.etcd.names() {
+            match self.etcd.member(&name)?.request(path, body) {
+                Ok(reply) => return Ok(reply),
+                Err(error) => last_error = Some(error),
+            }
+        }
+        Err(last_error.context("the lab has no members")?)
+    }
+}
+
+/// The gateway writes 64-bit numbers as strings, and omits zeros. A client may choose a negative lease ID.
+fn number(value: &Value) -> Option<i64> {
+    value.as_str()?.parse().ok()
+}

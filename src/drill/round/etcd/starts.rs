@@ -1,0 +1,115 @@
+//! Stops the service, and starts it under a fault. A start without a fault comes first, and shows what to expect.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+
+use super::usage::connected;
+use super::{Executed, Stop, Turn};
+use crate::drill::judge::etcd::Grace;
+use crate::drill::judge::{Assume, Pace};
+use crate::record::outcome::Outcome;
+
+/// A service that chooses one of three members at random misses the victim this often in 0.03% of the rounds.
+const MAX_STARTS: usize = 20;
+/// Enough time for a request to write its key.
+pub(super) const WRITE_TIME: Duration = Duration::from_secs(1);
+
+pub(super) struct UsualStart {
+    pub(super) time: Duration,
+    pub(super) first_contact: String,
+    /// Whether the service has answered a request from before its start. One that only follows new events does not.
+    pub(super) serves_earlier_requests: bool,
+}
+
+impl Turn<'_, '_> {
+    pub(super) fn usual_start(&self) -> Result<&UsualStart> {
+        self.state.usual_start.as_ref().context("internal error: the start was not measured")
+    }
+
+    /// Returns the time since which the new run has worked.
+    pub(super) fn measure_start(&mut self, working_since: Duration) -> Result<Duration, Stop> {
+        let etcd = self.state.etcd;
+        let limits = self.execution.drill.limits;
+        let request_limit = limits.notice.unwrap_or_default();
+        self.expected_counts()?;
+        self.require_no_late_damage(working_since)?;
+
+        self.execution.phase("restarting the service without a fault");
+        let stopped = self.stop_service()?;
+        if !connected(etcd, &self.execution.client.log()).is_empty() {
+            return Err(self.starts_only_once("a process of the first run is still connected to etcd".into()));
+        }
+        let started = self.execution.client.now() + WRITE_TIME;
+        self.execution.client.start_after(WRITE_TIME);
+        let Some(since) = self.wait_for_new_run(limits.timeout + request_limit)? else {
+            return Err(self.starts_only_once(self.last_error()));
+        };
+        self.state.forgive_always(self.execution.client);
+
+        let log = self.execution.client.log();
+        let first_contact = etcd.names().into_iter().min_by_key(|member| {
+            log.sockets.first_contact(&etcd.endpoints_of(std::slice::from_ref(member))).unwrap_or(Duration::MAX)
+        });
+        self.state.usual_start = Some(UsualStart {
+            time: Duration::from_secs(since.saturating_sub(started).as_secs() + 1),
+            first_contact: first_contact.context("the cluster has no members")?,
+            serves_earlier_requests: since < stopped + request_limit,
+        });
+        Ok(since)
+    }
+
+    fn starts_only_once(&self, error: String) -> Stop {
+        let is_skipped = self.execution.drill.etcd.as_ref().is_some_and(|options| options.may_skip_starts);
+        Outcome::StartsOnlyOnce { error, is_skipped }.into()
+    }
+
+    /// Returns when the service had ended. Its leases end too, so that the next run does not wait for its own lock.
+    pub(super) fn stop_service(&mut self) -> Result<Duration, Stop> {
+        self.execution.client.stop()?;
+        let stopped = self.execution.client.last_poll;
+        self.state.usage.forget_before(&self.state.etcd.names(), Instant::now());
+        self.state.left.clear();
+        if self.state.etcd.is_private() {
+            self.revoke_leases_up_to(Duration::MAX)?;
+        }
+        Ok(stopped)
+    }
+
+    /// Starts the stopped service, and repeats that if it works without having tried a victim.
+    pub(super) fn start_service(&mut self, victims: &[String]) -> Result<Executed, Stop> {
+        let extra_time = self.usual_start()?.time;
+        self.execution.client.may_exit = true;
+        let mut starts = 1;
+        loop {
+            let at = self.execution.client.sample()?;
+            self.execution.client.start_after(Duration::ZERO);
+            if starts == MAX_STARTS || !self.works_without_trying(victims, at, extra_time)? {
+                return Ok(Executed {
+                    at,
+                    grace: Some(Grace { from: at, extra_time, ..Grace::default() }),
+                    note: None,
+                });
+            }
+            starts += 1;
+            self.execution.phase(&format!("the service chose another member; start {starts} of {MAX_STARTS}"));
+            self.stop_service()?;
+        }
+    }
+
+    fn works_without_trying(&mut self, victims: &[String], started: Duration, start_time: Duration) -> Result<bool> {
+        let failing = self.state.etcd.endpoints_of(victims);
+        let limit = self.execution.drill.limits.for_gaps();
+        let pace = Pace { period: limit, ..self.state.pace };
+        let mut works = false;
+        self.execution.wait(|log, now| {
+            if log.sockets.first_contact(&failing).is_some() {
+                return true;
+            }
+            works =
+                log.sockets.has_peer_answered() && pace.steady_streak(&log.trace, started, now, Assume::Best).is_some();
+            works || now > started + start_time + limit
+        })?;
+        Ok(works)
+    }
+}

@@ -8,6 +8,7 @@ import argparse
 import base64
 import json
 import os
+import re
 import sys
 import threading
 import time
@@ -24,6 +25,8 @@ RETRY_PAUSE = 0.1
 RENEW_INTERVAL = 1.0
 # A watch after this revision gets only new events.
 FROM_NOW_ON = -1
+# How etcd 3.4 and 3.5 end a stream when they are stopped gracefully.
+SHUTDOWN = re.compile("transport is closing|error reading from server")
 
 Message = dict[str, Any]
 
@@ -113,7 +116,7 @@ class Agent:
             try:
                 self.follow_events(etcd, self.read_config(etcd) if self.revision is None else self.revision)
             except EtcdError as error:
-                if self.defect == "stops-with-member" and "SHUTDOWN" in str(error):
+                if self.defect == "stops-with-member" and SHUTDOWN.search(str(error)):
                     return
                 if self.defect == "skips-first-read" and self.revision is None and self.is_alone():
                     self.revision = FROM_NOW_ON

@@ -2,40 +2,10 @@
 # `playdead drill --etcd` with the agent of examples/agent. `src/drill/judge/tests/etcd.rs` covers the exact limits,
 # and `src/cli/commands/drill/replay_tests.rs` the verdicts of recorded drills. These tests cover what the runner does.
 
-source "$TESTS/kit/src/cluster.sh"
+source "$TESTS/kit/src/etcd_drill.sh"
 source "$TESTS/kit/src/sudo.sh"
 
-install -m 755 "$TESTS"/../examples/agent/*.* "$TESTS/etcd/drills/variants.py" .
 checks=(--request ./works.sh --always ./owns-its-lock.sh)
-
-# drill CODE ARGUMENT...
-drill() {
-  local code=0
-  playdead drill --json "${@:2}" >drill.json 2>drill.log || code=$?
-  [ "$code" = "$1" ] || fail "drill exits with $code instead of $1: $(cat drill.log drill.json)"
-}
-
-holds() { jq -e "$1" drill.json >/dev/null || fail "not true: $1: $(cat drill.log drill.json)"; }
-
-# results_are 'KIND:RESULT ...': a kind whose turns agree appears once.
-results_are() {
-  local results
-  results=$(jq -r '.rounds[1:][] | select(.result != "skipped") | "\(.kind):\(.result)"' drill.json | uniq | xargs)
-  [ "$results" = "$1" ] || fail "results: $results: $(cat drill.log drill.json)"
-}
-
-has_no_lab() {
-  prints_nothing ip netns list && ! compgen -G '/etc/netns/*' && ! compgen -G '/var/lib/playdead/*' &&
-    ! pgrep -f -- '--initial-cluster-token=private-drill|agent\.py'
-}
-
-# The members n1 to n3, which this namespace reaches.
-start_cluster() {
-  hosts 4
-  nodes 3 'check = "etcd"'
-  for i in 1 2 3; do start_etcd $i 3 --pre-vote; done
-  becomes 'n1:yes/yes n2:yes/yes n3:yes/yes leader:n[123]'
-}
 
 start_agent() {
   ETCD_ENDPOINTS=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 daemon agent.log "$@"
@@ -49,7 +19,7 @@ test_one_command_runs_the_service_in_a_lab_as_the_caller_and_removes_the_lab() {
   ends 0 as_tester sudo "$PLAYDEAD" drill --etcd --down 9s --kinds dead-process --request ./works.sh --out record \
     --when-alone false -- sh -c 'echo "$(id -u) $ETCD_ENDPOINTS $ETCDCTL_ENDPOINTS"; exec ./agent.py'
   says 'the service' 'EACH SECOND' 'ok, failover after' '--when-alone does not run' '[1/1, about 1 min left]' \
-    'drill: passed; not run: hung-process, ' 'all-restart, --always, --when-alone ['
+    'drill: passed; not run: hung-process, ' 'start-alone, restore, --always, --when-alone ['
   endpoints=10.77.0.11:2379,10.77.0.12:2379,10.77.0.13:2379
   grep -rqF "$(as_tester id -u) $endpoints $endpoints" record
   grep -q 'name="2 dead-process"' record/junit.xml
@@ -81,12 +51,14 @@ test_a_service_or_a_check_that_does_not_work_without_a_fault_is_an_error() {
 }
 
 # tier: slow
-test_the_sound_agent_passes_every_round() {
+test_the_sound_agent_passes_every_round_on_its_connections() {
   # This request waits even if its write has failed.
   sed -i 's/ || exit$//' works.sh
-  drill 0 --etcd --max-gap 9s --down 11s "${checks[@]}" --when-alone ./has-no-lock.sh -- \
-    sh -c 'echo >>/run/starts; exec ./agent.py'
+  drill 0 --etcd --max-gap 9s --down 11s "${checks[@]}" --when-alone ./has-no-lock.sh \
+    --kinds dead-process,hung-process,dead-host,no-quorum,election,flap-process,flap-host,all-refused,all-silent,all-restart \
+    -- sh -c 'echo >>/run/starts; exec ./agent.py'
   holds '[.rounds[1:][] | select(.result == "passed") | .kind] | unique | length == 10'
+  holds '[.rounds[] | select(.result == "passed") | .kind | select(startswith("flap"))] | length == 2'
   holds '.rounds[1] | .members == ["etcd1"] and (.each_second | test("^[.x]+\\|[.x]{11,}\\|[.x]+$"))'
   [ "$(wc -l </run/starts)" = 1 ]
 }
@@ -230,6 +202,8 @@ test_bad_options_get_one_line() {
   refuses 'only to the private lab' --etcd=etcd://10.0.0.1:2379 --etcd-binary /bin/true -- true
   refuses 'expected etcd://' --etcd ./service
   refuses 'is empty' --etcd --always ' ' -- true
+  refuses 'is empty' --etcd --setup '' -- true
+  refuses 'needs a COMMAND' --etcd=etcd://10.0.0.1:2379 --scope pid:1 --request true --kinds start-alone
   refuses 'must not exceed --down' --etcd --max-gap 30s --down 20s -- true
   ends 0 playdead drill --etcd --dry-run -- true
   says flap-host all-silent

@@ -22,6 +22,7 @@ testkit::shell_modules!(
     drill,
     drill_etcd,
     drill_lab,
+    drill_rounds,
     follower,
     guide,
     json_fields,

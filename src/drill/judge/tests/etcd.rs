@@ -17,7 +17,7 @@ use crate::record::outcome::{CheckKind, Outcome};
 const ANSWERED: Tcp = Tcp::Exchange(200, 1);
 
 /// A service that works with the peer until the fault, and has not yet reacted to it.
-fn unaware(kind: &str) -> Case {
+pub(super) fn unaware(kind: &str) -> Case {
     let plan = Plan::all(false).into_iter().find(|plan| plan.name == kind).unwrap();
     let members = vec!["etcd1".to_owned()];
     let before = BeforeFailure {
@@ -45,11 +45,11 @@ fn unaware(kind: &str) -> Case {
 }
 
 /// The same service has tried the peer under the fault.
-fn service(kind: &str) -> Case {
+pub(super) fn service(kind: &str) -> Case {
     unaware(kind).flow(Sent, PEER, 2100..2101)
 }
 
-fn with(case: Case, change: impl FnOnce(&mut Recording)) -> Case {
+pub(super) fn with(case: Case, change: impl FnOnce(&mut Recording)) -> Case {
     case.with(|case| change(case.etcd.as_mut().unwrap()))
 }
 
@@ -63,7 +63,7 @@ fn lost_watch(etcd: &mut Recording) {
 }
 
 /// One census per second. `watches` gives those of the victim and of the other member at each time.
-fn with_watches(case: Case, watches: impl Fn(u64) -> [u64; 2]) -> Case {
+pub(super) fn with_watches(case: Case, watches: impl Fn(u64) -> [u64; 2]) -> Case {
     with(case, |etcd| {
         for at in (500..END).step_by(1000) {
             let counts = watches(at).map(|open| Some(Watches { open, ..Watches::default() }));
@@ -76,7 +76,7 @@ fn with_watches(case: Case, watches: impl Fn(u64) -> [u64; 2]) -> Case {
 }
 
 /// A key whose lease is renewed all the time, except while it is `neglected`.
-fn with_lease(case: Case, ttl: u64, neglected: Range<u64>) -> Case {
+pub(super) fn with_lease(case: Case, ttl: u64, neglected: Range<u64>) -> Case {
     with(case, |etcd| {
         for at in (500..END).step_by(1000) {
             let age = if neglected.contains(&at) { at - neglected.start } else { 0 };
@@ -105,7 +105,7 @@ fn exit(case: &mut Case) {
 }
 
 #[track_caller]
-fn check(rows: Vec<(&str, Case, RoundResult, &str)>) {
+pub(super) fn check(rows: Vec<(&str, Case, RoundResult, &str)>) {
     for (name, case, result, summary) in rows {
         let report = case.judge();
         let said = &report.etcd.as_ref().unwrap().summary;
@@ -330,6 +330,8 @@ fn errors_that_return_after_the_heal_need_a_longer_recovery() {
 fn a_flap_allows_errors_but_no_long_gap() {
     check(vec![
         ("pinned", service("flap-host").errors(2500..12_000).ok(4000..7000).ok(9000..END), Passed, "longest gap"),
+        ("rolling", service("rolling-restart").error(2500).ok(4000..7000).ok(9000..END), Passed, "longest gap"),
+        ("slow in a rolling restart", service("rolling-restart").ok(8000..END), Failed, ""),
         ("slow", service("flap-host").ok(8000..END), Failed, ""),
         ("cache", service("flap-host").lines(2000..12_000).ok(12_000..END), Untested, "only from its cache"),
     ]);
@@ -337,7 +339,7 @@ fn a_flap_allows_errors_but_no_long_gap() {
 
 #[test]
 fn without_any_member_a_service_must_only_stay_up_and_recover() {
-    for kind in ["all-refused", "all-silent", "all-restart"] {
+    for kind in ["all-refused", "all-silent", "all-restart", "majority-down", "long-outage", "restore"] {
         let waiting = [steadily(ANSWERED), vec![(2100, Request), (12_100, Close)]].concat();
         check(vec![
             ("errors", service(kind).errors(2100..12_000).ok(13_000..END), Passed, "recovered after 1.0 s"),

@@ -2,6 +2,7 @@
 
 mod case;
 mod etcd;
+mod etcd_grace;
 mod failover;
 mod hints;
 mod limits;

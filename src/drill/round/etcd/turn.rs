@@ -62,18 +62,19 @@ impl Turn<'_, '_> {
         let requested = self.execution.client.sample()?;
         let executed = self.execute(failure, victims, rules)?;
         let completed = self.execution.client.sample()?;
-        let times = match failure {
-            // The service is already being tested during these steps.
-            Step::Roll | Step::StartUnder(_) => [executed.at; 3],
-            _ => [requested, executed.at.max(requested), completed],
-        };
 
         // To the measurements, every failure is like a dead host: it ends, and the peer keeps its connections.
         let drill = self.execution.drill;
-        let down = drill.down + executed.grace.unwrap_or_default().extra_time;
-        let working_since = if self.plan.starts_service() { executed.at } else { working_since };
-        let mut fault = FaultHistory::new(DrillKind::DeadHost, working_since, down, times);
-        fault.planned_end = fault.planned_end.max(completed);
+        let at = executed.at.max(requested);
+        let mut fault = FaultHistory::new(DrillKind::DeadHost, working_since, drill.down, [requested, at, completed]);
+        if failure == Step::Roll {
+            fault.active = at;
+            fault.planned_end = completed.max(at + drill.down);
+        } else if self.plan.starts_service() {
+            // The times count from the start of the service, but `--down` from its first contact with a victim.
+            let planned_end = fault.planned_end.max(at + self.usual_start()?.time + drill.limits.for_gaps());
+            fault = FaultHistory { working_since: at, requested: at, active: at, planned_end, ..fault };
+        }
         fault.server_ports = before.failing.iter().map(std::net::SocketAddr::port).collect();
         let mut round = Recording {
             demand: self.plan.demand,
@@ -117,7 +118,9 @@ impl Turn<'_, '_> {
         {
             check.start_at(limit);
         }
-        self.execution.phase(&format!("fault active on {}", round.before.roles.members.join(", ")));
+        if round.effect != Effect::Rolling {
+            self.execution.phase(&format!("fault active on {}", round.before.roles.members.join(", ")));
+        }
         self.observe_until_decided(round)?;
         if let Some(check) = &mut self.execution.client.when_alone {
             check.stop();
@@ -129,8 +132,9 @@ impl Turn<'_, '_> {
     fn keep_missed_write(&mut self) -> Result<()> {
         self.spare_requests_for(self.execution.drill.limits.timeout);
         let now = Instant::now();
-        self.execution
-            .wait_for_client(|client| client.request_running_since().unwrap_or(now).min(now).elapsed() > WRITE_TIME)
+        self.execution.wait_for_client(|client| {
+            client.request_running_since().is_none_or(|since| since.min(now).elapsed() > WRITE_TIME)
+        })
     }
 
     fn end_failure(&mut self, round: &mut Recording) -> Result<(), Stop> {

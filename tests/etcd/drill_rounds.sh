@@ -1,0 +1,94 @@
+#!/usr/bin/env bash
+# The rounds of `playdead drill --etcd` that start the service, restart some members or change etcd's history.
+
+source "$TESTS/kit/src/etcd_drill.sh"
+
+agent=(--every 500ms --request ./works.sh)
+
+# planned_rounds ARGUMENT...
+planned_rounds() { playdead drill --dry-run --json "$@" -- true | jq -r '[.plan[1:][].text] | join(" ")'; }
+
+test_the_default_rounds_depend_on_the_cluster_and_the_start_rounds_come_last() {
+  everywhere='dead-process hung-process dead-host no-quorum election flap-process flap-host all-refused all-silent all-restart'
+  [ "$(planned_rounds --etcd=etcd://10.0.0.1:2379)" = "$everywhere" ]
+  [ "$(planned_rounds --etcd)" = "$everywhere rolling-restart majority-down long-outage start-member-down start-alone" ]
+  [ "$(planned_rounds --etcd --kinds start-alone,restore,election)" = 'restore election start-alone' ]
+}
+
+# tier: slow
+test_a_setup_that_fails_or_hangs_is_an_error_and_the_service_does_not_start() {
+  drill 1 --etcd --setup 'echo no schema; exit 5' -- touch /run/started
+  grep -q -- '--setup failed: exit 5: no schema' drill.log
+  drill 1 --etcd --setup 'sleep 100' --timeout 1s -- touch /run/started
+  grep -q -- '--setup did not end' drill.log
+  [ ! -e /run/started ]
+  has_no_lab
+}
+
+# The lease outlasts the outage, so the agent still claims its lock when drill ends the lease.
+# tier: slow
+test_the_sound_agent_passes_every_round_of_the_private_lab() {
+  drill 0 --etcd --down 10s "${agent[@]}" --always ./owns-its-lock.sh \
+    --kinds rolling-restart,majority-down,long-outage,restore,start-member-down,start-alone -- ./agent.py --ttl 60
+  holds '[.rounds[1:][] | select(.code == "ok" and .exited == null and .notes == [])] | length == 6'
+  holds '.rounds[2] | (.members | length) == 2 and (.members_in_use - .members | length) == 1'
+  holds '.rounds[5].members == ["etcd1"]'
+  [ "$(grep -c 'restarting etcd' drill.log)" = 3 ]
+}
+
+# tier: slow
+test_a_service_that_misses_deletes_fails_after_a_compaction() {
+  drill 3 --etcd --down 5s --kinds long-outage "${agent[@]}" -- ./agent.py --ttl 3 --defect misses-deletes
+  holds '.rounds[1].code == "not-recovered"'
+}
+
+# tier: slow
+test_a_long_outage_ends_a_lease_that_outlasts_it_and_names_a_longer_one() {
+  drill 3 --etcd --down 5s --kinds long-outage "${agent[@]}" -- \
+    sh -c 'etcdctl lease grant 61 && exec ./variants.py RegistersOnce --ttl 15'
+  holds '.rounds[1] | .code == "keys-missing" and (.notes[0] | test("TTL 61s"))'
+}
+
+# tier: slow
+test_a_restore_takes_revisions_back() {
+  drill 3 --etcd --down 6s --kinds restore "${agent[@]}" -- ./agent.py --defect ignores-restore
+  holds '.rounds[1] | .code == "not-recovered" and (.hint | test("--bump-revision"))'
+}
+
+# The agent is a daemon, whose first run would pass if it survived.
+# tier: slow
+test_a_service_must_read_what_was_written_while_it_started_alone() {
+  drill 3 --etcd --down 7s --kinds start-alone "${agent[@]}" -- \
+    sh -c 'setsid ./agent.py --ttl 3 --defect skips-first-read & sleep 1000'
+  holds '.rounds[1].code == "not-recovered"'
+}
+
+# tier: slow
+test_a_start_script_that_needs_etcd_is_restarted_and_finds_what_setup_has_made() {
+  ends 0 playdead drill --etcd --down 7s --kinds start-alone "${agent[@]}" \
+    --setup 'mkdir "$PLAYDEAD_WORK/made" && etcdctl put made yes --lease "$(etcdctl lease grant 900 | cut -d" " -f2)"' \
+    -- sh -ec 'ls "$PLAYDEAD_WORK/made"; etcdctl get made --command-timeout 2s 2>&1 | grep yes || { echo no key; exit 4; }
+      exec ./agent.py'
+  says 'ok, after a restart' 'exited with code 4: no key' 'hint: ' 'drill: passed'
+}
+
+# tier: slow
+test_a_service_that_starts_only_once_skips_the_start_rounds_unless_there_are_no_others() {
+  once=(sh -c 'mkdir "$PLAYDEAD_WORK/initialized" && exec ./agent.py')
+  ends 0 playdead drill --etcd --down 6s --kinds start-member-down,start-alone,all-refused "${agent[@]}" -- "${once[@]}"
+  says 'skipped: ' 'initialized' 'drill: passed; the service cannot be started twice'
+  drill 3 --etcd --down 6s --kinds start-alone "${agent[@]}" -- "${once[@]}"
+  holds '.rounds[1] | .result == "untested" and .code == "starts-only-once"'
+}
+
+# tier: slow
+test_nothing_compacts_revokes_or_restores_on_the_users_own_cluster() {
+  start_cluster
+  export ETCDCTL_ENDPOINTS=10.0.0.1:2379
+  etcdctl put old first
+  etcdctl put old second --lease "$(etcdctl lease grant 900 | cut -d' ' -f2)"
+  drill 3 --etcd --nodes nodes.toml --down 7s --kinds long-outage,restore,start-alone "${agent[@]}" -- ./agent.py
+  holds '[.rounds[1:][].code] == ["unavailable", "unavailable", "ok"]'
+  [ "$(etcdctl get old --rev 2 --print-value-only)" = first ]
+  [ "$(etcdctl get old --print-value-only)" = second ]
+}

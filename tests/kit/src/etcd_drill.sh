@@ -1,0 +1,35 @@
+#!/usr/bin/env bash
+# Runs `playdead drill --etcd` with the agent of examples/agent, and reads its report.
+
+source "$TESTS/kit/src/cluster.sh"
+
+install -m 755 "$TESTS"/../examples/agent/*.* "$TESTS/etcd/drills/variants.py" .
+
+# drill CODE ARGUMENT...
+drill() {
+  local code=0
+  playdead drill --json "${@:2}" >drill.json 2>drill.log || code=$?
+  [ "$code" = "$1" ] || fail "drill exits with $code instead of $1: $(cat drill.log drill.json)"
+}
+
+holds() { jq -e "$1" drill.json >/dev/null || fail "not true: $1: $(cat drill.log drill.json)"; }
+
+# results_are 'KIND:RESULT ...': a kind whose turns agree appears once.
+results_are() {
+  local results
+  results=$(jq -r '.rounds[1:][] | select(.result != "skipped") | "\(.kind):\(.result)"' drill.json | uniq | xargs)
+  [ "$results" = "$1" ] || fail "results: $results: $(cat drill.log drill.json)"
+}
+
+has_no_lab() {
+  prints_nothing ip netns list && ! compgen -G '/etc/netns/*' && ! compgen -G '/var/lib/playdead/*' &&
+    ! pgrep -f -- '--initial-cluster-token=private-drill|agent\.py'
+}
+
+# The members n1 to n3, which this namespace reaches.
+start_cluster() {
+  hosts 4
+  nodes 3 'check = "etcd"'
+  for i in 1 2 3; do start_etcd $i 3 --pre-vote; done
+  becomes 'n1:yes/yes n2:yes/yes n3:yes/yes leader:n[123]'
+}

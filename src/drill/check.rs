@@ -34,10 +34,11 @@ pub(crate) fn check(setup: &Setup, dry_run: bool) -> Result<DryRun> {
 /// The dry run of `--etcd`. It has no rules, because they depend on the members that the service uses.
 pub(crate) fn list_etcd_rounds(drill: &Drill) -> Result<DryRun> {
     let mut listing = DryRun::default();
-    let mut earliest = Duration::ZERO;
+    let jobs: Vec<_> = drill.split().iter().map(Drill::titles).collect();
     for (number, text) in (1..).zip(drill.titles()) {
+        let earlier_rounds = jobs.iter().find_map(|titles| titles.iter().position(|title| *title == text));
+        let earliest = drill.settle * u32::try_from(earlier_rounds.unwrap_or_default())?;
         listing.add(DryRunStep { id: format!("{number}"), line: 0, at: None, earliest, text, writes: None })?;
-        earliest += drill.settle;
     }
     Ok(listing)
 }

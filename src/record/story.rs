@@ -96,6 +96,11 @@ pub(crate) fn background_failure(step: &str, name: &str, reason: &str) -> String
     format!("step {step}, {}: {reason}", name.trim())
 }
 
+/// The sort key for the steps of a drill, whose jobs start and end them in any order.
+pub(crate) fn step_order(step: &str) -> Vec<usize> {
+    step.split('.').filter_map(|number| number.parse().ok()).collect()
+}
+
 impl Step<'_> {
     pub(super) fn has_failed(&self) -> bool {
         self.failed.is_some() || self.failed_command.is_some()
@@ -163,6 +168,9 @@ impl<'a> Story<'a> {
             story.add(stamped, steps.get(&id).copied());
         }
         story.mark_failed_commands(&steps);
+        if story.has_client() {
+            story.steps.sort_by_key(|step| step_order(step.id));
+        }
         story
     }
 

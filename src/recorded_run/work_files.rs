@@ -58,6 +58,16 @@ impl WorkFiles {
         files
     }
 
+    /// Adds the files of another work directory, to be saved in a subdirectory.
+    pub(crate) fn add_directory(&mut self, directory: &str, files: Self) {
+        for file in files.kept {
+            self.kept.push(WorkFile { name: format!("{directory}/{}", file.name), ..file });
+        }
+        for name in files.left_out {
+            self.left_out.push(format!("{directory}/{name}"));
+        }
+    }
+
     /// A file that cannot be copied does not change the outcome of the run.
     pub(super) fn save(mut self, record: &Record) {
         for WorkFile { name, file, length } in self.kept {

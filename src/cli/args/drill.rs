@@ -77,6 +77,10 @@ pub(crate) struct DrillArgs {
     ///
     /// Each round gets its own `--scope command`, so the fault must be in the namespace where COMMAND runs. The clients
     /// must not bind the same port or share data. Cannot be used with --request or another scope.
+    ///
+    /// With --etcd, each job has its own private lab, copy of the service and `$PLAYDEAD_WORK`, and --request is allowed.
+    /// The copies must not share a file or a Unix socket, or one could answer for another. Cannot be used with a URL or
+    /// --nodes.
     #[arg(short, long, value_name = "N", hide_short_help = true)]
     pub(crate) jobs: Option<NonZeroUsize>,
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "KIND", value_delimiter = ',')]
@@ -166,7 +170,7 @@ pub(crate) struct DrillArgs {
     /// and work again within that limit after the heal. --kinds describes the rounds. COMMAND must work a second time,
     /// because drill restarts a service that a round has left broken.
     #[arg(long, value_name = "URL", num_args = 0..=1, value_parser = etcd_url, help_heading = ETCD)]
-    #[arg(conflicts_with_all = ["peers", "jobs", "delay", "with", "connects_to"])]
+    #[arg(conflicts_with_all = ["peers", "delay", "with", "connects_to"])]
     #[expect(clippy::option_option, reason = "that is how clap declares an optional value")]
     pub(crate) etcd: Option<Option<String>>,
     /// Shell command that runs once before the service starts, e.g. to create keys.

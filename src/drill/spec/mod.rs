@@ -169,7 +169,7 @@ impl Drill {
         if self.is_inside && self.selectors.len() != 1 {
             return Err(Inside::NEEDS_ONE_TARGET.into());
         }
-        if self.jobs > 1 && self.service.is_some() {
+        if self.jobs > 1 && self.service.is_some() && self.etcd.is_none() {
             return Err("--jobs cannot be used with --request, because all rounds would call the same service".into());
         }
         if self.jobs > 1 && !matches!(self.request.scope, Some(ProgramScope::Command(_))) {

@@ -22,7 +22,9 @@ use crate::fault::ProgramScope;
 use crate::id::ProcessId;
 use crate::inject::NetnsSelector;
 use crate::lab;
+use crate::linux::process::privilege::Privilege;
 use crate::linux::process::rights::{Capability, Rights};
+use crate::linux::thread::at_once;
 use crate::ops::{Credentials, Executor, TargetSelector, Targets};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,16 +72,31 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
 
     // A signal must not end this process before it has removed the lab.
     let cancel = cancel_on_signals()?;
-    let (etcd, executor) = connect(selection, args, &drill, source)?;
+    if source == Source::PrivateLab {
+        out::notes(&lab::remove_abandoned(WorkDirectory::of_command));
+    }
+    let jobs = drill.split();
+    let tasks = jobs.iter().map(|job| move || connect(selection, args, job, source));
+    let clusters = at_once(tasks.collect()).into_iter().collect::<Result<Vec<_>>>()?;
+
+    let (etcd, _) = &clusters[0];
+    let summary = EtcdSummary { version: etcd.version().map(str::to_owned), members: etcd.names(), options };
+    let mut setups = Vec::new();
+    for (job, (etcd, executor)) in jobs.into_iter().zip(clusters) {
+        setups.push(set_up(job, etcd, executor, privilege.clone())?);
+    }
+    run_and_report(&drill, &setups, args, Some(summary), &cancel, json)
+}
+
+fn set_up(mut drill: Drill, etcd: Etcd, executor: Executor, privilege: Privilege) -> Result<Setup> {
     drill.request.peers = etcd.peers_of(&etcd.names()).into();
     if drill.selectors.is_empty() {
         drill.selectors.push(TargetSelector::Namespace(NetnsSelector::Here));
     }
 
-    let summary = EtcdSummary { version: etcd.version().map(str::to_owned), members: etcd.names(), options };
     let setup = Setup::new(drill, executor, Some(etcd), privilege)?;
     drill::check(&setup, false)?;
-    run_and_report(&setup, args, Some(summary), &cancel, json)
+    Ok(setup)
 }
 
 fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, drill: &Drill) -> Result<Source<'a>, Usage> {
@@ -95,6 +112,11 @@ fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, drill: &Drill) 
         && let Some(option) = args.lab.first_given()
     {
         return Err(Usage(format!("{option} applies only to the private lab, not to a URL or --nodes")));
+    }
+    if source != Source::PrivateLab && drill.jobs > 1 {
+        return Err(Usage(
+            "--jobs needs a private lab for each job, so it cannot be used with a URL or --nodes".into(),
+        ));
     }
     if source == Source::PrivateLab && (drill.command.is_none() || !drill.selectors.is_empty()) {
         return Err(Usage(
@@ -141,10 +163,7 @@ fn connect(selection: &Selection, args: &DrillArgs, drill: &Drill, source: Sourc
         if drill.is_inside { Ok(target) } else { NetnsSelector::Here.open() }
     };
     let (etcd, cluster) = match source {
-        Source::PrivateLab => {
-            out::notes(&lab::remove_abandoned(WorkDirectory::of_command));
-            Etcd::in_private_lab(&args.lab.conditions())?
-        }
+        Source::PrivateLab => Etcd::in_private_lab(&args.lab.conditions())?,
         Source::Url(contact) => (Etcd::at_url(contact, checks_target()?)?, Arc::clone(cluster)),
         Source::Nodes => (Etcd::of_nodes(cluster, checks_target()?)?, Arc::clone(cluster)),
     };

@@ -1,4 +1,4 @@
-//! Numbers the rounds of `drill --etcd` as its report does, and estimates the time left.
+//! Counts the rounds of `drill --etcd` that have started, and estimates the time left.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use crate::drill::{Drill, Plan, Victims};
 use crate::record::RoundReport;
 
 pub(super) struct EtcdProgress {
-    plans: Vec<&'static Plan>,
+    jobs: Vec<JobProgress>,
     /// The usual duration of a turn: its warm-up, its failure and its recovery.
     turn: Duration,
     /// For how long drill watches the service after the last round.
@@ -14,11 +14,25 @@ pub(super) struct EtcdProgress {
     members_in_use: usize,
 }
 
+struct JobProgress {
+    plans: Vec<&'static Plan>,
+    /// The number of `plans` that have started.
+    started: usize,
+    /// The current turn of the last of those, counted from 1.
+    turn: usize,
+}
+
+impl JobProgress {
+    fn new(plans: &[&'static Plan]) -> Self {
+        Self { plans: plans.to_vec(), started: 0, turn: 0 }
+    }
+}
+
 impl EtcdProgress {
     pub(super) fn new(drill: &Drill) -> Option<Self> {
-        let plans = drill.etcd.as_ref()?.plans.clone();
+        drill.etcd.as_ref()?;
         Some(Self {
-            plans,
+            jobs: drill.split().iter().map(|job| JobProgress::new(job.etcd_plans())).collect(),
             turn: drill.down + drill.settle * 4,
             final_watch: drill.limits.for_gaps(),
             members_in_use: 1,
@@ -29,15 +43,31 @@ impl EtcdProgress {
         self.members_in_use = round.etcd.as_ref().map_or(0, |etcd| etcd.roles.members_in_use.len()).max(1);
     }
 
-    /// Step 1 has no fault, and step 2.3 is the third turn of the first round.
-    pub(super) fn title(&self, step: &str, name: &str) -> String {
-        let Some(index) = self.plans.iter().position(|plan| plan.name == name) else { return name.to_owned() };
-        let turn: usize = step.split_once('.').and_then(|(_, turn)| turn.parse().ok()).unwrap_or(1);
+    /// Returns the title of a step that starts now. Step 1 has no fault, and step 2.3 is the third turn of the first round.
+    pub(super) fn begin(&mut self, step: &str, name: &str) -> String {
+        for job in &mut self.jobs {
+            if let Some(index) = job.plans.iter().position(|plan| plan.name == name) {
+                job.started = index + 1;
+                job.turn = step.split_once('.').and_then(|(_, turn)| turn.parse().ok()).unwrap_or(1);
+                return self.title(name);
+            }
+        }
+        name.to_owned()
+    }
 
-        let later: usize = self.plans[index + 1..].iter().map(|plan| self.turns(plan)).sum();
-        let turns = 1 + self.turns(self.plans[index]).saturating_sub(turn) + later;
+    fn title(&self, name: &str) -> String {
+        let started: usize = self.jobs.iter().map(|job| job.started).sum();
+        let total: usize = self.jobs.iter().map(|job| job.plans.len()).sum();
+        let turns = self.jobs.iter().map(|job| self.turns_left(job)).max().unwrap_or_default();
         let seconds = self.turn.as_secs() * turns as u64 + self.final_watch.as_secs();
-        format!("[{}/{}, about {} min left] {name}", index + 1, self.plans.len(), seconds.div_ceil(60))
+        format!("[{started}/{total}, about {} min left] {name}", seconds.div_ceil(60))
+    }
+
+    /// Includes the current turn.
+    fn turns_left(&self, job: &JobProgress) -> usize {
+        let (started, later) = job.plans.split_at(job.started);
+        let current = started.last().map_or(0, |plan| 1 + self.turns(plan).saturating_sub(job.turn));
+        current + later.iter().map(|plan| self.turns(plan)).sum::<usize>()
     }
 
     fn turns(&self, plan: &Plan) -> usize {
@@ -49,13 +79,25 @@ impl EtcdProgress {
 mod tests {
     use super::*;
 
+    fn progress(jobs: &[&[&'static Plan]]) -> EtcdProgress {
+        let minute = Duration::from_secs(60);
+        let jobs = jobs.iter().copied().map(JobProgress::new).collect();
+        EtcdProgress { jobs, turn: minute, final_watch: minute, members_in_use: 3 }
+    }
+
+    #[test]
+    fn the_slowest_job_decides_the_time_left() {
+        let plans = Plan::all(true);
+        let mut progress = progress(&[&plans[..2], &plans[2..3]]);
+        assert_eq!(progress.begin("4", "dead-host"), "[1/3, about 7 min left] dead-host");
+        assert_eq!(progress.begin("3.3", "hung-process"), "[3/3, about 4 min left] hung-process");
+    }
+
     #[test]
     fn the_turns_of_a_round_share_its_number_and_each_takes_time() {
-        let minute = Duration::from_secs(60);
-        let progress =
-            EtcdProgress { plans: Plan::all(true)[..2].to_vec(), turn: minute, final_watch: minute, members_in_use: 3 };
-        assert_eq!(progress.title("1", "no fault"), "no fault");
-        assert_eq!(progress.title("2", "dead-process"), "[1/2, about 7 min left] dead-process");
-        assert_eq!(progress.title("3.3", "hung-process"), "[2/2, about 2 min left] hung-process");
+        let mut progress = progress(&[&Plan::all(true)[..2]]);
+        assert_eq!(progress.begin("1", "no fault"), "no fault");
+        assert_eq!(progress.begin("2", "dead-process"), "[1/2, about 7 min left] dead-process");
+        assert_eq!(progress.begin("3.3", "hung-process"), "[2/2, about 2 min left] hung-process");
     }
 }

@@ -11,6 +11,7 @@ mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
+use std::slice;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -24,7 +25,7 @@ use crate::cleanup::cancel::CancelToken;
 use crate::cli::args::DrillArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{child, logging, out, privileges};
-use crate::drill::{self, DRILL_NAME, Setup};
+use crate::drill::{self, DRILL_NAME, Drill, Setup};
 use crate::error::Usage;
 use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::sudo_user;
@@ -69,21 +70,22 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
         let heading = Heading { title: DRILL_NAME, name: DRILL_NAME, seed: 0, nodes: &nodes };
         return dry_run::print(&heading, &listing, json);
     }
-    run_and_report(&setup, args, None, &cancel_on_signals()?, json)
+    run_and_report(&setup.drill, slice::from_ref(&setup), args, None, &cancel_on_signals()?, json)
 }
 
 fn run_and_report(
-    setup: &Setup,
+    drill: &Drill,
+    setups: &[Setup],
     args: &DrillArgs,
     etcd: Option<EtcdSummary>,
     cancel: &CancelToken,
     json: bool,
 ) -> Result<ExitCode> {
-    let record = Record::open(args.out.as_deref(), sudo_user()?, progress(EtcdProgress::new(&setup.drill)))?;
-    let ended = drill::run(setup, &record, cancel)?;
+    let record = Record::open(args.out.as_deref(), sudo_user()?, progress(EtcdProgress::new(drill)))?;
+    let ended = drill::run(drill, setups, &record, cancel)?;
     let written = record.finish();
 
-    let limits = setup.drill.limits;
+    let limits = drill.limits;
     let report = report::Report { ended: &ended, events: &record.events(), out: args.out.as_deref(), limits, etcd };
     if json {
         out::print_json(&report.document())?;
@@ -111,8 +113,8 @@ fn progress(mut etcd: Option<EtcdProgress>) -> impl FnMut(&Stamped) + Send {
             Event::Start { plan, .. } => count = plan.len(),
             Event::Begin { text, .. } => {
                 let step = step.as_deref().unwrap_or_default();
-                *round = match &etcd {
-                    Some(etcd) => etcd.title(step, text),
+                *round = match &mut etcd {
+                    Some(etcd) => etcd.begin(step, text),
                     None => format!("[{step}/{count}] {text}"),
                 };
             }

@@ -11,7 +11,7 @@ use super::options::DEFAULT_LIMIT;
 use crate::cli::logging;
 use crate::drill::Limits;
 use crate::mask::mask;
-use crate::record::{Event, FORMAT, RoundReport, RoundResult, RunResult, Stamped, line, truncate};
+use crate::record::{Event, FORMAT, RoundReport, RoundResult, RunResult, Stamped, line, step_order, truncate};
 use crate::recorded_run::Ended;
 use crate::render;
 use crate::render::table;
@@ -37,9 +37,12 @@ impl Report<'_> {
                 rounds.push((step.as_deref().unwrap_or_default(), &**round));
             }
         }
-        // Parallel rounds end in any order. The turns of one round are in order already.
-        rounds.sort_by_key(|(step, _)| step.split('.').next().and_then(|number| number.parse::<usize>().ok()));
-        rounds.into_iter().map(|(_, round)| round).collect()
+        rounds.sort_by_key(|(step, _)| step_order(step));
+
+        // Each job of `--etcd` has a round without a fault. The report has one, and never hides one that did not pass.
+        let baselines = rounds.partition_point(|(step, _)| step_order(step).starts_with(&[1]));
+        let shown = rounds.drain(..baselines).min_by_key(|(_, round)| round.result == RoundResult::Passed);
+        shown.into_iter().chain(rounds).map(|(_, round)| round).collect()
     }
 
     fn took_ms(&self) -> f64 {

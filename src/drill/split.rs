@@ -1,0 +1,91 @@
+//! Splits the rounds of `--etcd` among the jobs. The split is fixed before the start, because a job must know which of
+//! its rounds is the last.
+
+use std::cmp::Reverse;
+
+use super::spec::{Drill, EtcdOptions, Plan, Victims};
+
+/// The turns of a round for a service that uses every member of the private lab.
+const MAX_TURNS: usize = 3;
+
+impl Drill {
+    /// Returns one serial drill for each job of `--etcd`. Each has at least one round.
+    pub(crate) fn split(&self) -> Vec<Self> {
+        let options = match &self.etcd {
+            Some(options) if self.jobs > 1 => options,
+            _ => return vec![self.clone()],
+        };
+
+        let mut drills = Vec::new();
+        for (number, plans) in (1..).zip(split_plans(&options.plans, self.jobs)) {
+            let mut drill = Self { etcd: Some(EtcdOptions { plans, ..options.clone() }), jobs: 1, ..self.clone() };
+            // The record matches a heal to its fault by name.
+            drill.request.name = drill.request.name.and_then(|name| format!("{name}-job{number}").parse().ok());
+            drills.push(drill);
+        }
+        drills
+    }
+
+    /// The rounds of `--etcd` that have a fault, in order.
+    pub(crate) fn etcd_plans(&self) -> &[&'static Plan] {
+        self.etcd.as_ref().map_or(&[], |options| &options.plans)
+    }
+}
+
+/// Gives each round, longest first, to the job that has the least work so far.
+fn split_plans(plans: &[&'static Plan], jobs: usize) -> Vec<Vec<&'static Plan>> {
+    let mut longest_first = plans.to_vec();
+    longest_first.sort_by_key(|plan| Reverse(cost(plan)));
+
+    let mut shares = vec![Vec::new(); jobs.min(plans.len()).max(1)];
+    for plan in longest_first {
+        let smallest = shares.iter_mut().min_by_key(|share| total_cost(share));
+        smallest.expect("there is at least one job").push(plan);
+    }
+
+    for share in &mut shares {
+        share.sort_by_key(|plan| plans.iter().position(|other| other.name == plan.name));
+    }
+    shares
+}
+
+fn cost(plan: &Plan) -> usize {
+    if plan.victims == Victims::InUse { MAX_TURNS } else { 1 }
+}
+
+fn total_cost(plans: &[&Plan]) -> usize {
+    plans.iter().copied().map(cost).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_round_runs_once_and_in_order_and_no_job_is_idle() {
+        let plans = Plan::all(true);
+        let position = |plan: &&Plan| plans.iter().position(|other| other.name == plan.name).unwrap();
+        for jobs in (1..=plans.len()).chain([usize::MAX]) {
+            let shares = split_plans(&plans, jobs);
+            assert_eq!(shares.len(), jobs.min(plans.len()));
+            for share in &shares {
+                assert!(!share.is_empty() && share.iter().map(position).is_sorted(), "{share:?}");
+            }
+
+            let mut positions: Vec<_> = shares.iter().flatten().map(position).collect();
+            positions.sort_unstable();
+            assert_eq!(positions, Vec::from_iter(0..plans.len()));
+        }
+    }
+
+    #[test]
+    fn a_round_with_a_turn_for_each_member_weighs_as_much_as_three_others() {
+        let named = |name| Plan::all(true).into_iter().find(|plan| plan.name == name).unwrap();
+        let plans = ["all-silent", "election", "all-refused", "all-restart", "dead-host"].map(named);
+        let mut names = Vec::new();
+        for share in split_plans(&plans, 2) {
+            names.push(share.iter().map(|plan| plan.name).collect::<Vec<_>>().join(" "));
+        }
+        assert_eq!(names, ["all-restart dead-host", "all-silent election all-refused"]);
+    }
+}

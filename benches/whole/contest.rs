@@ -32,6 +32,10 @@ impl Contest {
         for turn in turns.iter_mut() {
             turn()?;
         }
+        Self::without_warm_up(rounds, turns)
+    }
+
+    pub(crate) fn without_warm_up(rounds: usize, turns: &mut [Turn]) -> Result<Self> {
         let mut found = vec![Vec::new(); turns.len()];
         for round in 0..rounds {
             for place in 0..turns.len() {

@@ -7,6 +7,7 @@ mod connections;
 mod contest;
 mod drill;
 mod edges;
+mod etcd_jobs;
 mod growth;
 mod held;
 mod inside;
@@ -53,10 +54,12 @@ impl Extent {
 const PREVIOUS_RELEASE: &str = "PLAYDEAD_BENCH_PREVIOUS";
 /// This part calls the library, so it cannot run another release.
 const IN_PROCESS: &str = "inside";
+/// 0.5.0 refuses `--etcd` with `--jobs`.
+const ETCD_JOBS: &str = "etcd";
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
-const PARTS: [(&str, Part); 15] = [
+const PARTS: [(&str, Part); 16] = [
     ("connections", connections::rows),
     ("one fault", one::rows),
     ("session", session::rows),
@@ -72,6 +75,7 @@ const PARTS: [(&str, Part); 15] = [
     ("growth", growth::rows),
     ("start", start::rows),
     ("drill", drill::rows),
+    (ETCD_JOBS, etcd_jobs::rows),
 ];
 
 fn main() -> Result<()> {
@@ -92,7 +96,7 @@ fn main() -> Result<()> {
         if named.is_empty() || named.iter().any(|word| name.contains(word.as_str())) {
             eprintln!("bench: {name}");
             let mut measured = part(extent).with_context(|| format!("in the part {name:?}"))?;
-            if name != IN_PROCESS {
+            if name != IN_PROCESS && name != ETCD_JOBS {
                 let earlier = process::with_playdead(previous, || part(extent));
                 report::add_previous(
                     &mut measured,

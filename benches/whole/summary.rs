@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use crate::report::{Row, number};
 
 /// The task and baseline in the table, followed by their names in the full results.
-const ROWS: [[&str; 4]; 24] = [
+const ROWS: [[&str; 4]; 25] = [
     ["`dead-process`, 1 connection", "`kill -9`", "dead-process, until the last EOF of 1", "kill -9"],
     ["`dead-process`, 100 connections", "`kill -9`", "dead-process, until the last EOF of 100", "kill -9"],
     ["`dead-process`, 2,000 connections", "`kill -9`", "dead-process, until the last EOF of 2000", "kill -9"],
@@ -42,6 +42,7 @@ const ROWS: [[&str; 4]; 24] = [
     ["`slow --rate 10mbit`", "tbf", "slow --rate 10mbit, TCP throughput", "tbf"],
     ["`slow --delay 10ms` error", "", "slow --delay 10ms, error to the peer", ""],
     ["`drill --jobs 5`", "Without `--jobs`", "drill --jobs 5", "serial drill"],
+    ["`drill --etcd --jobs 4`", "Without `--jobs`", "drill --etcd --jobs 4", "serial drill"],
 ];
 const NFT: &str = "nft -f, nft delete table";
 
@@ -57,8 +58,10 @@ pub(crate) fn markdown(rows: &[Row], previous: &str) -> Result<String> {
         let comparison =
             row.beside.as_ref().map(|(_, theirs, ratio)| (figure(theirs.median), ratio_text(ratio.median)));
         let (theirs, ratio) = comparison.unwrap_or_default();
-        let before = row.previous.with_context(|| format!("no result of {previous} for {full_task:?}"))?;
-        let before = before.ratio.map_or_else(|| figure(before.figure), ratio_text);
+        let before = match row.previous {
+            Some(before) => before.ratio.map_or_else(|| figure(before.figure), ratio_text),
+            None => String::new(),
+        };
         writeln!(text, "| {task} | {baseline} | {} | {theirs} | {ratio} | {before} |", figure(row.ours.median))?;
     }
     Ok(text)

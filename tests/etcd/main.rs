@@ -21,6 +21,7 @@ testkit::shell_modules!(
     configurations,
     drill,
     drill_etcd,
+    drill_jobs,
     drill_lab,
     drill_rounds,
     follower,

@@ -34,7 +34,7 @@ pub(super) struct Job<'a> {
     pub(super) cancel: &'a CancelToken,
     /// All jobs share it, and so also its marker.
     pub(super) guard: &'a Guard,
-    pub(super) shared: Shared,
+    pub(super) shared: &'a Shared,
     /// Set after an error in any job. No job starts another step then.
     pub(super) is_broken: &'a AtomicBool,
 }
@@ -68,7 +68,7 @@ impl Job<'_> {
             let tasks = batch.iter().map(|round| {
                 move || {
                     self.run_step(&round.describe(), round.number.to_string(), |context| {
-                        round.run(context, &self.shared)
+                        round.run(context, self.shared)
                     })
                 }
             });
@@ -99,7 +99,7 @@ impl Job<'_> {
     fn run_without_fault(&self, service: &mut EtcdRounds) -> Result<RoundEnd> {
         let title = self.number.map_or(NO_FAULT.into(), |job| format!("{NO_FAULT} (job {job})"));
         let step = step_id(1, self.number.unwrap_or(1));
-        let mut end = self.run_turn(&title, step, |context| service.run(None, context, &self.shared))?;
+        let mut end = self.run_turn(&title, step, |context| service.run(None, context, self.shared))?;
         if self.number.is_some() {
             end.error = end.error.map(advise_on_shared_files);
         }
@@ -115,7 +115,7 @@ impl Job<'_> {
             }
             for turn in 1.. {
                 let step = step_id(number, turn);
-                ends.push(self.run_turn(plan.name, step, |context| service.run(Some(plan), context, &self.shared)));
+                ends.push(self.run_turn(plan.name, step, |context| service.run(Some(plan), context, self.shared)));
                 if self.has_ended() || !service.has_pending_turn() {
                     break;
                 }

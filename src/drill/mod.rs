@@ -79,6 +79,7 @@ fn run_jobs(
     cancel: &CancelToken,
     guard: &Guard,
 ) -> Vec<Result<RoundEnd>> {
+    let shared = &Shared::default();
     let is_broken = &AtomicBool::new(false);
     let mut tasks = Vec::new();
     for (number, setup) in (1..).zip(setups) {
@@ -87,7 +88,7 @@ fn run_jobs(
             let rounds = joined(setup.drill.etcd_plans().iter().map(|plan| plan.name), ", ");
             record.note(format!("job {number} runs {rounds}"));
         }
-        let job = Job { number, whole, setup, record, cancel, guard, shared: Shared::default(), is_broken };
+        let job = Job { number, whole, setup, record, cancel, guard, shared, is_broken };
         tasks.push(move || job.run());
     }
 

@@ -74,14 +74,14 @@ mod tests {
 
             let mut positions: Vec<_> = shares.iter().flatten().map(position).collect();
             positions.sort_unstable();
-            assert_eq!(positions, Vec::from_iter(0..plans.len()));
+            assert_eq!(positions, (0..plans.len()).collect::<Vec<_>>());
         }
     }
 
     #[test]
     fn a_round_with_a_turn_for_each_member_weighs_as_much_as_three_others() {
-        let named = |name| Plan::all(true).into_iter().find(|plan| plan.name == name).unwrap();
-        let plans = ["all-silent", "election", "all-refused", "all-restart", "dead-host"].map(named);
+        let find_plan = |name| Plan::all(true).into_iter().find(|plan| plan.name == name).unwrap();
+        let plans = ["all-silent", "election", "all-refused", "all-restart", "dead-host"].map(find_plan);
         let mut names = Vec::new();
         for share in split_plans(&plans, 2) {
             names.push(share.iter().map(|plan| plan.name).collect::<Vec<_>>().join(" "));

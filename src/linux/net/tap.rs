@@ -82,7 +82,8 @@ impl Tap {
         for control in message.cmsgs()? {
             match control {
                 ControlMessageOwned::ScmTimestampns(time) => {
-                    captured.age = SystemTime::now().duration_since(UNIX_EPOCH + time.into()).unwrap_or_default();
+                    captured.age =
+                        SystemTime::now().duration_since(UNIX_EPOCH + Duration::from(time)).unwrap_or_default();
                 }
                 ControlMessageOwned::Unknown(other) if other.cmsg_header.cmsg_type == libc::SO_MARK => {
                     captured.mark = other.data_bytes.first_chunk().map_or(0, |mark| u32::from_ne_bytes(*mark));

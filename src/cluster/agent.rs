@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::check::Evidence;
+use super::check::{Access, Evidence};
 use super::health::{Observer, Snapshot, check_health, poll_health};
 use super::node::Node;
 use super::resolve::{Cluster, OtherNames};
@@ -17,7 +17,12 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Checks all members of a lab from its agent only.
 pub(crate) fn check_from_agent(lab: &str, timeout: Duration) -> Result<Snapshot> {
-    let members = lab_nodes(Some(lab))?.into_iter().filter(Node::is_member).map(|node| Node { location: None, ..node });
+    check_with(lab, &Access::default(), timeout)
+}
+
+fn check_with(lab: &str, access: &Access, timeout: Duration) -> Result<Snapshot> {
+    let members = lab_nodes(Some(lab))?.into_iter().filter(Node::is_member);
+    let members = members.map(|node| Node { location: None, access: access.clone(), ..node });
     let cluster = Cluster::new(members.collect(), OtherNames::InLab(Some(lab.to_owned())));
     cluster.target("agent")?;
     check_health(Evidence::Active, &cluster, &[Observer::Node("agent".into())], timeout)
@@ -26,10 +31,15 @@ pub(crate) fn check_from_agent(lab: &str, timeout: Duration) -> Result<Snapshot>
 /// Waits until a new lab is healthy or `cancelled` is set, and returns the time since its start. After an error the lab
 /// stays, so that its logs can be read.
 pub(crate) fn wait_for_lab(lab: &str, made: &Made, cancelled: &AtomicBool) -> Result<Duration> {
+    wait_for_lab_with(lab, &Access::default(), made, cancelled)
+}
+
+/// Like [`wait_for_lab`], for members that may require TLS.
+pub(crate) fn wait_for_lab_with(lab: &str, access: &Access, made: &Made, cancelled: &AtomicBool) -> Result<Duration> {
     // etcd never answers a request that arrives before it is ready. So the first timeouts are short.
     let start = Instant::now();
     let check =
-        || check_from_agent(lab, (start.elapsed() / 4).clamp(Duration::from_millis(200), Duration::from_secs(2)));
+        || check_with(lab, access, (start.elapsed() / 4).clamp(Duration::from_millis(200), Duration::from_secs(2)));
     let is_done = |snapshot: &Snapshot| snapshot.is_healthy() || cancelled.load(Ordering::Relaxed);
     let snapshot = poll_health(START_TIMEOUT, check, |snapshot| is_done(snapshot) || made.check_members().is_err())?;
     let advice = || format!("lab {lab:?} was created but is not healthy (run `sudo playdead lab down --lab {lab}`)");

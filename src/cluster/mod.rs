@@ -23,10 +23,10 @@ mod support;
 mod via;
 mod view;
 
-pub(crate) use agent::{check_from_agent, wait_for_lab};
+pub(crate) use agent::{check_from_agent, wait_for_lab, wait_for_lab_with};
 pub(crate) use alias::Aliases;
 pub(crate) use check::etcd_usage::{Lease, Watches};
-pub(crate) use check::{Access, Check, Evidence, Live, Question, Quorum, TlsFiles, get_over};
+pub(crate) use check::{Access, Check, Credentials, Evidence, Live, Question, Quorum, TlsFiles, TokenCache, get_over};
 pub(crate) use export::ExportedCluster;
 pub(crate) use health::{
     EtcdMember, HEALTH_TIMEOUT, HealthQuery, Observer, Role, Snapshot, answer_query, check_health, poll_health,

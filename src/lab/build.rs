@@ -1,7 +1,8 @@
 //! Creates the namespaces of a lab and the veth pairs between them.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -104,6 +105,8 @@ fn make_node(layout: &Layout, role: Role) -> Result<()> {
         fs::create_dir_all(&etc).with_context(|| format!("cannot create {}", etc.display()))?;
         let hosts = etc.join("hosts");
         fs::write(&hosts, layout.hosts()).with_context(|| format!("cannot write {}", hosts.display()))?;
+        // Ignore the umask, because commands of other users resolve names too.
+        fs::set_permissions(&hosts, Permissions::from_mode(0o644))?;
     }
     let ns = NetNs::create(&Node::of(layout, role).netns)?;
     sysctl::set(&ns, if role == Role::Switch { &SWITCH } else { &NODE })?;

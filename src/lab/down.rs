@@ -65,6 +65,9 @@ fn remove_unmarked(lab: &str) -> Result<()> {
 
 /// Returns the log directory, if any logs remain.
 fn remove_files(lab: &str, purge: bool) -> Result<Option<PathBuf>> {
+    let tls = nodes::tls_directory(lab);
+    gone(fs::remove_dir_all(&tls)).with_context(|| format!("cannot remove {}", tls.display()))?;
+
     let directory = log_directory(lab);
     let removed = if purge { gone(fs::remove_dir_all(&directory)) } else { keep_logs(&directory) };
     removed.with_context(|| format!("cannot clean up {}", directory.display()))?;

@@ -18,7 +18,7 @@ use ipnet::IpNet;
 /// The lab's name when none is given.
 pub const DEFAULT_NAME: &str = "lab";
 /// Starts the name of a lab that belongs to one drill. No other command selects such a lab by default, and its members
-/// advertise IPv4 addresses instead of names.
+/// advertise IPv4 addresses instead of names, unless the drill has `--etcd-host-names`.
 pub const PRIVATE_PREFIX: &str = "private-drill-";
 /// Maximum number of etcd members. More than seven are not useful with etcd.
 pub const MOST_MEMBERS: u8 = 9;

@@ -7,6 +7,8 @@
 mod abandoned;
 mod backup;
 mod build;
+#[cfg(feature = "cli")]
+mod certificates;
 mod down;
 mod etcd;
 mod layout;
@@ -18,6 +20,8 @@ mod up;
 
 pub(crate) use abandoned::{OwnerLock, remove_abandoned};
 pub(crate) use backup::Backup;
+#[cfg(feature = "cli")]
+pub(crate) use certificates::Certificates;
 pub use down::{Removed, down};
 pub use etcd::{EtcdBinary, kill, pause, resume, start, stop};
 pub use layout::{DEFAULT_NAME, Layout, MOST_MEMBERS, PRIVATE_PREFIX, Role, check_name};
@@ -25,4 +29,5 @@ pub use link::{plug, unplug};
 pub(crate) use nodes::split_name;
 pub use nodes::{Node, choose, find, labs, log_directory, node, nodes};
 pub use status::{EtcdStatus, NodeStatus, status};
+pub(crate) use up::up_with_flags;
 pub use up::{Made, Options, up};

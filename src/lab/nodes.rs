@@ -63,6 +63,11 @@ pub fn log_directory(lab: &str) -> PathBuf {
     Path::new(FILES).join(lab)
 }
 
+/// The directory of a lab's certificates and keys.
+pub(super) fn tls_directory(lab: &str) -> PathBuf {
+    log_directory(lab).join("tls")
+}
+
 /// Returns the sorted names of the labs on this host, including partly created or removed ones.
 pub fn labs() -> Vec<String> {
     let Ok(entries) = fs::read_dir(ETC) else { return Vec::new() };

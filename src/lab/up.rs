@@ -45,19 +45,28 @@ pub struct Made {
 /// Fails without creating anything if etcd is missing, a flag is unknown or the name is taken. Fails and rolls back if
 /// the kernel refuses a step or `cancelled` is set.
 pub fn up(options: &Options, cancelled: &AtomicBool) -> Result<Made> {
+    up_with_flags(options, &|_| Vec::new(), cancelled)
+}
+
+/// Returns the flags of one member. They override the lab's own, and `etcd_flags` overrides them.
+type MemberFlags<'a> = &'a dyn Fn(&Node) -> Vec<String>;
+
+/// Like [`up`], with flags that differ between the members.
+pub(crate) fn up_with_flags(options: &Options, member_flags: MemberFlags, cancelled: &AtomicBool) -> Result<Made> {
     let path = etcd::find(options.etcd.as_deref())?;
     let binary = etcd::inspect(path, &options.etcd_flags)?;
     build::claim(&options.layout)?;
-    make(options, binary, cancelled).map_err(|error| undo(&options.layout, &error, false))
+    make(options, member_flags, binary, cancelled).map_err(|error| undo(&options.layout, &error, false))
 }
 
-fn make(options: &Options, binary: EtcdBinary, cancelled: &AtomicBool) -> Result<Made> {
+fn make(options: &Options, member_flags: MemberFlags, binary: EtcdBinary, cancelled: &AtomicBool) -> Result<Made> {
     let layout = options.layout.clone();
     build::build(&layout, cancelled)?;
     let nodes: Vec<_> = layout.roles().into_iter().map(|role| Node::of(&layout, role)).collect();
     let members = || nodes.iter().filter(|node| node.role.is_etcd());
     for member in members() {
-        etcd::prepare(&layout, member, &binary.path, options.heartbeat, &options.etcd_flags)?;
+        let flags = [member_flags(member), options.etcd_flags.clone()].concat();
+        etcd::prepare(&layout, member, &binary.path, options.heartbeat, &flags)?;
     }
     let start = Instant::now();
     let members = members().map(|member| Ok((member.clone(), etcd::spawn(member)?))).collect::<Result<_>>()?;

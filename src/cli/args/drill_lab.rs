@@ -9,19 +9,52 @@ use crate::drill::LabConditions;
 const LAB: &str = "Private lab of --etcd";
 
 #[derive(Debug, Clone, Args)]
+#[expect(clippy::struct_field_names, reason = "clap derives the options from these names")]
 pub(crate) struct DrillLabArgs {
     /// etcd executable for the private lab [default: etcd from sudo's PATH].
     #[arg(long, value_name = "PATH", requires = "etcd", help_heading = LAB, hide_short_help = true)]
     etcd_binary: Option<PathBuf>,
+    /// Require TLS and a client certificate.
+    ///
+    /// Each member's certificate is valid only for that member. The service and the checks get `ETCDCTL_CACERT`,
+    /// `ETCDCTL_CERT` and `ETCDCTL_KEY`, and https:// URLs in `ETCDCTL_ENDPOINTS`.
+    #[arg(long, requires = "etcd", help_heading = LAB, hide_short_help = true)]
+    etcd_tls: bool,
+    /// Require a login, whose token is lost in all-restart.
+    ///
+    /// The service and the checks get `ETCDCTL_USER` and `ETCDCTL_PASSWORD`.
+    #[arg(long, requires = "etcd", help_heading = LAB, hide_short_help = true)]
+    etcd_auth: bool,
+    /// Give the service host names, each with an IPv4 and an IPv6 address.
+    #[arg(long, requires = "etcd", help_heading = LAB, hide_short_help = true)]
+    etcd_host_names: bool,
+    /// Pass this flag to every etcd member, e.g. --etcd-flag=--enable-v2.
+    ///
+    /// Write the flag with its dashes, and join its value with `=`. Repeat the option for each flag.
+    #[arg(long, value_name = "FLAG", allow_hyphen_values = true, requires = "etcd", help_heading = LAB, hide_short_help = true)]
+    etcd_flag: Vec<String>,
 }
 
 impl DrillLabArgs {
     /// The name of one of these options that the user has given.
     pub(crate) fn first_given(&self) -> Option<&'static str> {
-        self.etcd_binary.is_some().then_some("--etcd-binary")
+        let options = [
+            ("--etcd-binary", self.etcd_binary.is_some()),
+            ("--etcd-tls", self.etcd_tls),
+            ("--etcd-auth", self.etcd_auth),
+            ("--etcd-host-names", self.etcd_host_names),
+            ("--etcd-flag", !self.etcd_flag.is_empty()),
+        ];
+        options.into_iter().find_map(|(name, is_given)| is_given.then_some(name))
     }
 
     pub(crate) fn conditions(&self) -> LabConditions {
-        LabConditions { binary: self.etcd_binary.clone() }
+        LabConditions {
+            binary: self.etcd_binary.clone(),
+            has_tls: self.etcd_tls,
+            has_auth: self.etcd_auth,
+            has_host_names: self.etcd_host_names,
+            flags: self.etcd_flag.clone(),
+        }
     }
 }

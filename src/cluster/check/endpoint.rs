@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::evidence::Evidence;
 use super::source_port;
 use super::tls::{self, Tls};
+use super::tokens::TokenCache;
 use crate::linux::netns::NetNs;
 use crate::linux::reason;
 use crate::linux::thread::start;
@@ -66,8 +67,8 @@ impl std::error::Error for QueryError {}
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Credentials {
-    pub(super) user: Option<String>,
-    pub(super) password: String,
+    pub(crate) user: Option<String>,
+    pub(crate) password: String,
 }
 
 impl fmt::Debug for Credentials {
@@ -84,6 +85,8 @@ pub(crate) struct Access {
     /// Host names that the server's certificate may have instead of its address.
     pub(crate) server_names: Vec<String>,
     pub(crate) credentials: Option<Credentials>,
+    #[serde(skip)]
+    pub(crate) tokens: TokenCache,
     /// Selects one of the masters that a Redis Sentinel monitors.
     pub(crate) master_name: Option<String>,
 }

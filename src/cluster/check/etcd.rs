@@ -6,9 +6,8 @@
 //!
 //! A passive check only asks whether the member knows a leader. It does not log in, because that is a Raft proposal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
@@ -21,15 +20,11 @@ use super::driver::{DefaultPorts, Driver, Question};
 use super::endpoint::{Access, Credentials, Endpoint, QueryError};
 use super::evidence::Evidence;
 use super::http_client::{Response, get, post};
-use crate::linux::thread::lock;
 
 const DEFAULT_PEER_PORT: u16 = 2380;
 /// The gateway's status for "no leader", "leader changed" and "request timed out".
 const UNAVAILABLE: u16 = 503;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-
-/// Auth tokens by server. Logging in costs a bcrypt hash and needs a quorum, so it is not repeated for each check.
-static TOKENS: Mutex<BTreeMap<SocketAddr, String>> = Mutex::new(BTreeMap::new());
 
 pub(super) struct Etcd;
 
@@ -282,13 +277,19 @@ impl<'a> Client<'a> {
 
     /// Sends a gateway request, and logs in if the server demands it.
     fn call(&mut self, path: &str, body: &str) -> Result<Response, QueryError> {
-        let token = lock(&TOKENS).get(&self.endpoint.address).cloned();
-        let response = post(self.endpoint, path, body, token.as_deref())?;
+        let tokens = &self.endpoint.access.tokens;
+        let token = tokens.lock().get(&self.endpoint.address).cloned();
+        let response = post(self.endpoint, path, body, token.as_deref());
+        if matches!(response, Err(QueryError::Timeout(_))) {
+            tokens.handle_timeout(self.endpoint.address);
+        }
+        let response = response?;
+
         // The status for a missing or expired token depends on the request and on the version of etcd.
         if !matches!(response.status, 400 | 401 | 500) {
             return Ok(response);
         }
-        lock(&TOKENS).remove(&self.endpoint.address);
+        tokens.lock().remove(&self.endpoint.address);
         let credentials = self.endpoint.access.credentials.as_ref().filter(|_| self.endpoint.evidence.is_active());
         let Some(credentials) = credentials else {
             let hint = "if auth is enabled, set ETCDCTL_USER and ETCDCTL_PASSWORD";
@@ -296,7 +297,7 @@ impl<'a> Client<'a> {
         };
         let token = self.login_error.clone().map_or_else(|| self.log_in(credentials), Err);
         let token = token.inspect_err(|error| self.login_error = Some(error.clone()))?;
-        lock(&TOKENS).insert(self.endpoint.address, token.clone());
+        tokens.lock().insert(self.endpoint.address, token.clone());
         post(self.endpoint, path, body, Some(&token))
     }
 

@@ -61,7 +61,7 @@ fn parse_watches(metrics: &str) -> Option<Watches> {
     })
 }
 
-/// The leases that have keys. With authentication, etcd refuses to list the keys, so each lease counts as having one.
+/// The leases that have keys. If etcd refuses to list the keys without a login, each lease counts as having one.
 pub(crate) fn list_leases(endpoint: &Endpoint) -> Result<Vec<Lease>, QueryError> {
     let mut client = Client::new(endpoint);
     let list = client.request("/v3/lease/leases", &json!({}))?;

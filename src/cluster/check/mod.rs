@@ -16,6 +16,7 @@ mod sentinel;
 mod source_port;
 mod tcp;
 mod tls;
+mod tokens;
 mod zookeeper;
 
 pub(super) mod etcd;
@@ -23,9 +24,10 @@ pub(super) mod etcd_usage;
 
 pub(crate) use answer::{Answer, Live, Quorum, Replication, Standby};
 pub(crate) use driver::Question;
-pub(crate) use endpoint::{Access, Endpoint, QueryError, first_to_accept};
+pub(crate) use endpoint::{Access, Credentials, Endpoint, QueryError, first_to_accept};
 pub(crate) use evidence::Evidence;
 pub(crate) use http::Paths as HttpPaths;
 pub(crate) use http_client::get_over;
 pub(crate) use registry::Check;
 pub(crate) use tls::TlsFiles;
+pub(crate) use tokens::TokenCache;

@@ -17,9 +17,16 @@ pub(crate) struct EtcdMember<'a> {
     /// Without one, requests come from the member's own namespace.
     pub(crate) observer: Option<&'a Observer>,
     pub(crate) timeout: Duration,
+    /// A login is a Raft proposal, which drill avoids on a cluster that is not its own.
+    pub(crate) may_log_in: bool,
 }
 
 impl EtcdMember<'_> {
+    /// Sends a request to the JSON gateway.
+    pub(crate) fn post(&self, path: &str, body: &Value) -> Result<Value> {
+        self.query(|endpoint| Client::new(endpoint).request(path, body))
+    }
+
     pub(crate) fn watches(&self) -> Result<Watches> {
         self.query(count_watches)
     }
@@ -45,7 +52,7 @@ impl EtcdMember<'_> {
     }
 
     fn query<T: Send>(&self, send: impl FnOnce(&Endpoint) -> Result<T, QueryError> + Send) -> Result<T> {
-        let &Self { cluster, node, observer, timeout } = self;
+        let &Self { cluster, node, observer, timeout, may_log_in } = self;
         let from = match observer {
             Some(observer) => observer.open(cluster)?,
             None => cluster.target(&node.name)?,
@@ -53,7 +60,7 @@ impl EtcdMember<'_> {
         let access = cluster.access(&node.name)?;
         let reply = from.ns.run(|| {
             let address = first_to_accept(&node.client_addresses(), timeout)?;
-            let evidence = Evidence::Passive;
+            let evidence = if may_log_in { Evidence::Active } else { Evidence::Passive };
             send(&Endpoint { name: &node.name, address, access: &access, timeout, server_ns: None, evidence })
         })?;
         Ok(reply?)

@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 
+use super::client_port::ClientPort;
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{CleanupAction, Guard};
-use crate::cluster::wait_for_lab;
-use crate::lab::{self, Layout, Options, OwnerLock, PRIVATE_PREFIX};
+use crate::cluster::{Node, lab_nodes, wait_for_lab_with};
+use crate::error::Usage;
+use crate::lab::{self, Certificates, Layout, Options, OwnerLock, PRIVATE_PREFIX};
 
 const MEMBERS: u8 = 3;
 /// Without it, a member that returns from a partition forces an election, which would disturb the next round.
@@ -17,11 +19,17 @@ const PRE_VOTE: &str = "--pre-vote=true";
 /// How the lab differs from the default. It applies to every round.
 pub(crate) struct LabConditions {
     pub(crate) binary: Option<PathBuf>,
+    pub(crate) has_tls: bool,
+    pub(crate) has_auth: bool,
+    pub(crate) has_host_names: bool,
+    /// For every member. They override the lab's own.
+    pub(crate) flags: Vec<String>,
 }
 
 pub(super) struct PrivateLab {
     pub(super) name: String,
     pub(super) version: Option<String>,
+    pub(super) client_port: ClientPort,
     guard: Guard,
     /// Dropped after the guard has exited.
     lock: Option<OwnerLock>,
@@ -29,8 +37,14 @@ pub(super) struct PrivateLab {
 
 impl PrivateLab {
     pub(super) fn start(conditions: &LabConditions) -> Result<Self> {
+        if conditions.flags.iter().any(|flag| flag.contains('\n')) {
+            bail!(Usage("--etcd-flag must not contain a newline".into()));
+        }
+
         let name = format!("{PRIVATE_PREFIX}{:08x}", fastrand::u32(..));
-        let mut private = Self { name, version: None, guard: Guard::start()?, lock: None };
+        let client_port =
+            ClientPort { tls: None, has_auth: conditions.has_auth, has_host_names: conditions.has_host_names };
+        let mut private = Self { name, version: None, client_port, guard: Guard::start()?, lock: None };
         private.guard.add(private.removal())?;
         private.lock = Some(OwnerLock::acquire(&private.name)?);
 
@@ -38,14 +52,28 @@ impl PrivateLab {
             layout: Layout::new(&private.name, MEMBERS, false)?,
             heartbeat: None,
             etcd: conditions.binary.clone(),
-            etcd_flags: vec![PRE_VOTE.into()],
+            etcd_flags: [vec![PRE_VOTE.into()], conditions.flags.clone()].concat(),
         };
+        if conditions.has_tls {
+            private.client_port.tls = Some(Certificates::issue(&options.layout)?);
+        }
+
         let never = AtomicBool::new(false);
-        let made = lab::up(&options, &never)?;
+        let made = lab::up_with_flags(&options, &|member| private.client_port.flags(member), &never)?;
         // The advice around the cause is for a lab that stays.
-        wait_for_lab(&private.name, &made, &never).map_err(|error| made.check_members().err().unwrap_or(error))?;
+        wait_for_lab_with(&private.name, &private.client_port.access()?, &made, &never)
+            .map_err(|error| made.check_members().err().unwrap_or(error))?;
         private.version = made.etcd.version;
         Ok(private)
+    }
+
+    /// The members among them have drill's certificate and password.
+    pub(super) fn nodes(&self) -> Result<Vec<Node>> {
+        let mut nodes = lab_nodes(Some(&self.name))?;
+        for member in nodes.iter_mut().filter(|node| node.is_member()) {
+            member.access = self.client_port.access()?;
+        }
+        Ok(nodes)
     }
 
     fn removal(&self) -> CleanupAction {

@@ -1,6 +1,8 @@
 //! The cluster of `drill --etcd`: its members, and what drill can do to them.
 
+mod auth;
 mod census;
+mod client_port;
 mod health;
 mod history;
 mod lab;
@@ -22,7 +24,7 @@ use crate::cleanup::node_action::node_variables;
 use crate::cleanup::verb::Verb;
 use crate::cluster::{
     Check, Cluster, EtcdCluster, EtcdMember, EtcdRoutes, Evidence, HEALTH_TIMEOUT, Node, Observer, OtherNames,
-    Snapshot, check_health, lab_nodes,
+    Snapshot, check_health,
 };
 use crate::drill::spec::{Need, Plan};
 use crate::error::Usage;
@@ -32,6 +34,9 @@ use crate::linux::netlink::sockets::{Ends, abort_connections};
 
 pub(super) const ETCDCTL_ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Each request of a health check has its own handshake, which is slow on a busy machine.
+const TLS_HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
+const AUTH_SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Etcd {
     members: Vec<Member>,
@@ -55,9 +60,14 @@ impl Etcd {
     /// Starts a lab that ends with this value. Also returns the lab's nodes.
     pub(crate) fn in_private_lab(conditions: &LabConditions) -> Result<(Self, Arc<Cluster>)> {
         let lab = PrivateLab::start(conditions)?;
-        let cluster = Arc::new(Cluster::new(lab_nodes(Some(&lab.name))?, OtherNames::Rejected));
+        let cluster = Arc::new(Cluster::new(lab.nodes()?, OtherNames::Rejected));
         let members = members_of(cluster.members().cloned())?;
-        Ok((Self { members, checked: Arc::clone(&cluster), observer: None, lab: Some(lab) }, cluster))
+        let etcd = Self { members, checked: Arc::clone(&cluster), observer: None, lab: Some(lab) };
+        if conditions.has_auth {
+            let first = EtcdMember { timeout: AUTH_SETUP_TIMEOUT, ..etcd.member(&etcd.names()[0])? };
+            auth::enable(&first).context("cannot enable authentication in the lab")?;
+        }
+        Ok((etcd, cluster))
     }
 
     /// The members among the nodes. If one of them is not on this host, all are checked from `observer`, because a
@@ -122,8 +132,11 @@ impl Etcd {
 
     /// The variables with which the service, its checks and etcdctl reach the cluster.
     pub(super) fn environment(&self) -> BTreeMap<String, String> {
-        let endpoints = self.endpoints_without(&[]);
-        BTreeMap::from([("ETCD_ENDPOINTS".into(), endpoints.clone()), (ETCDCTL_ENDPOINTS.into(), endpoints)])
+        let mut variables = self.lab.as_ref().map(|lab| lab.client_port.environment()).unwrap_or_default();
+        let authorities = self.members.iter().map(|member| self.authority(member));
+        variables.insert("ETCD_ENDPOINTS".into(), joined(authorities, ","));
+        variables.insert(ETCDCTL_ENDPOINTS.into(), self.endpoints_without(&[]));
+        variables
     }
 
     /// The value of `ETCDCTL_ENDPOINTS`. If all members fail it lists them all, because etcdctl takes an empty list for
@@ -133,17 +146,37 @@ impl Etcd {
         if listed.is_empty() {
             listed.extend(&self.members);
         }
-        joined(listed.iter().map(|member| &member.endpoints[0]), ",")
+        let scheme = if self.is_lab_with_tls() { "https://" } else { "" };
+        joined(listed.iter().map(|member| format!("{scheme}{}", self.authority(member))), ",")
+    }
+
+    /// The `HOST:PORT` that the service is given.
+    fn authority(&self, member: &Member) -> String {
+        match &self.lab {
+            Some(lab) => lab.client_port.authority(&member.node.name, member.endpoints[0]),
+            None => member.endpoints[0].to_string(),
+        }
+    }
+
+    fn is_lab_with_tls(&self) -> bool {
+        self.lab.as_ref().is_some_and(|lab| lab.client_port.tls.is_some())
     }
 
     fn check_health(&self) -> Result<Snapshot> {
-        check_health(Evidence::Active, &self.checked, self.observer.as_slice(), HEALTH_TIMEOUT)
+        let timeout = if self.is_lab_with_tls() { TLS_HEALTH_TIMEOUT } else { HEALTH_TIMEOUT };
+        check_health(Evidence::Active, &self.checked, self.observer.as_slice(), timeout)
     }
 
     pub(super) fn member(&self, name: &str) -> Result<EtcdMember<'_>> {
         let Member { node, .. } =
             self.members.iter().find(|member| member.node.name == name).context("unknown member")?;
-        Ok(EtcdMember { cluster: &self.checked, node, observer: self.observer.as_ref(), timeout: REQUEST_TIMEOUT })
+        Ok(EtcdMember {
+            cluster: &self.checked,
+            node,
+            observer: self.observer.as_ref(),
+            timeout: REQUEST_TIMEOUT,
+            may_log_in: self.is_private(),
+        })
     }
 
     /// Ends the members' side of connections that the service has ended. A fault may have dropped the close, and the
@@ -167,6 +200,18 @@ impl Etcd {
                 Need::PrivateLab => _ = History::of(self)?,
                 Need::SnapshotTools => _ = History::of(self)?.backup()?,
             }
+        }
+        Ok(())
+    }
+
+    /// Call this before killing these members, so that they lose their tokens. It may take seconds.
+    pub(super) fn prepare_kill(&self, names: &[String]) -> Result<()> {
+        if !self.lab.as_ref().is_some_and(|lab| lab.client_port.has_auth) {
+            return Ok(());
+        }
+        for name in names {
+            let member = EtcdMember { timeout: AUTH_SETUP_TIMEOUT, ..self.member(name)? };
+            auth::prevent_login_replay(&member).with_context(|| format!("tokens may survive the restart of {name}"))?;
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ import base64
 import json
 import os
 import re
+import ssl
 import sys
 import threading
 import time
@@ -19,7 +20,23 @@ from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-DEFECTS = ("pinned", "no-timeout", "no-leader-requirement", "exits-when-alone", "never-catches-up", "trusts-expired-lock", "stops-with-member", "exits-without-leader", "ignores-compaction", "misses-deletes", "waits-for-first-member", "skips-first-read", "ignores-restore")
+DEFECTS = (
+    "pinned",
+    "no-timeout",
+    "no-leader-requirement",
+    "exits-when-alone",
+    "never-catches-up",
+    "trusts-expired-lock",
+    "stops-with-member",
+    "exits-without-leader",
+    "ignores-compaction",
+    "misses-deletes",
+    "waits-for-first-member",
+    "skips-first-read",
+    "ignores-restore",
+    "expects-first-name",
+    "never-logs-in-again",
+)
 TIMEOUT = 1.0
 RETRY_PAUSE = 0.1
 RENEW_INTERVAL = 1.0
@@ -47,7 +64,7 @@ CONFIG_KEYS = {"key": encode("config"), "range_end": encode("confih")}
 
 
 class Etcd:
-    """Talks to one member at a time."""
+    """Talks to one member at a time. It uses TLS and logs in if etcdctl's variables are set."""
 
     def __init__(self, defect: str | None) -> None:
         self.members = os.environ["ETCD_ENDPOINTS"].split(",")
@@ -56,12 +73,37 @@ class Etcd:
         self.timeout = None if defect == "no-timeout" else TIMEOUT
         # A member without a quorum accepts a watch and never sends an event, unless the client requires a leader.
         self.headers = {} if defect == "no-leader-requirement" else {"Grpc-Metadata-Hasleader": "true"}
+        self.defect = defect
+        self.first_host = self.members[0].rpartition(":")[0]
+        self.user = os.environ.get("ETCDCTL_USER")
+        self.tls: ssl.SSLContext | None = None
+        if os.environ.get("ETCDCTL_CACERT"):
+            self.tls = ssl.create_default_context(cafile=os.environ["ETCDCTL_CACERT"])
+            if os.environ.get("ETCDCTL_CERT"):
+                self.tls.load_cert_chain(os.environ["ETCDCTL_CERT"], os.environ["ETCDCTL_KEY"])
+
+    def connect(self) -> HTTPConnection:
+        connection = HTTPConnection(self.members[0], timeout=self.timeout)
+        connection.connect()
+        if self.tls:
+            name = self.first_host if self.defect == "expects-first-name" else connection.host
+            connection.sock = self.tls.wrap_socket(connection.sock, server_hostname=name)
+        return connection
+
+    def log_in(self) -> None:
+        login = {"name": self.user, "password": os.environ.get("ETCDCTL_PASSWORD")}
+        self.headers["Authorization"] = next(self.send("auth/authenticate", login))["token"]
 
     def stream(self, path: str, request: Message) -> Iterator[Message]:
+        if self.user and "Authorization" not in self.headers:
+            self.log_in()
+        return self.send(path, request)
+
+    def send(self, path: str, request: Message) -> Iterator[Message]:
         """Yields the replies until the member is silent. Its first reply must come in time."""
         has_replied = False
         try:
-            with closing(HTTPConnection(self.members[0], timeout=self.timeout)) as connection:
+            with closing(self.connect()) as connection:
                 connection.request("POST", f"/v3/{path}", json.dumps(request), self.headers)
                 with connection.getresponse() as response:
                     for line in response:
@@ -84,6 +126,9 @@ class Etcd:
     def change_member(self, error: EtcdError) -> None:
         print(f"{self.members[0]}: {error}", file=sys.stderr)
         self.members.append(self.members.pop(0))
+        if self.defect != "never-logs-in-again":
+            # A member forgets its tokens when it restarts.
+            self.headers.pop("Authorization", None)
         time.sleep(RETRY_PAUSE)
 
 

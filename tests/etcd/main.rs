@@ -20,6 +20,7 @@ testkit::shell_modules!(
     client_table,
     configurations,
     drill,
+    drill_conditions,
     drill_etcd,
     drill_jobs,
     drill_lab,

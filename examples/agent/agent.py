@@ -108,8 +108,8 @@ class Etcd:
                 with connection.getresponse() as response:
                     for line in response:
                         reply = json.loads(line)
-                        if "error" in reply:
-                            raise EtcdError(reply["error"])
+                        if response.status != 200 or "error" in reply:
+                            raise EtcdError(reply.get("error", reply))
                         has_replied = True
                         yield reply.get("result", reply)
         except TimeoutError as error:

@@ -8,6 +8,9 @@ use super::spec::{Drill, EtcdOptions, Plan, Victims};
 /// The turns of a round for a service that uses every member of the private lab.
 const MAX_TURNS: usize = 3;
 
+/// Before a start round, drill watches the old run for late damage, and measures a start without a fault.
+const START_COST: usize = 2;
+
 impl Drill {
     /// Returns one serial drill for each job of `--etcd`. Each has at least one round.
     pub(crate) fn split(&self) -> Vec<Self> {
@@ -50,7 +53,13 @@ fn split_plans(plans: &[&'static Plan], jobs: usize) -> Vec<Vec<&'static Plan>> 
 }
 
 fn cost(plan: &Plan) -> usize {
-    if plan.victims == Victims::InUse { MAX_TURNS } else { 1 }
+    if plan.victims == Victims::InUse {
+        MAX_TURNS
+    } else if plan.starts_service() {
+        START_COST
+    } else {
+        1
+    }
 }
 
 fn total_cost(plans: &[&Plan]) -> usize {

@@ -35,11 +35,6 @@ impl EtcdMember<'_> {
         self.query(list_leases)
     }
 
-    /// Sends a request to the JSON gateway of the v3 API.
-    pub(crate) fn request(&self, path: &str, body: &Value) -> Result<Value> {
-        self.query(|endpoint| Client::new(endpoint).request(path, body))
-    }
-
     pub(crate) fn add_v2_key(&self, directory: &str) -> Result<()> {
         self.query(|endpoint| Client::new(endpoint).add_v2_key(directory))
     }

@@ -14,25 +14,14 @@ pub(super) const FLAGS: [&str; 3] = [
     "--auth-token=simple",
     // With the default cost, logins time out on a busy machine.
     "--bcrypt-cost=4",
-    // A write is in the database when it is acknowledged, which `prevent_login_replay` relies on.
+    // A write is in the database when it is acknowledged, which `History::prevent_login_replay` relies on.
     "--backend-batch-limit=1",
 ];
-
-/// `playdead-restart` in Base64.
-const SCRATCH_KEY: &str = "cGxheWRlYWQtcmVzdGFydA==";
 
 pub(super) fn enable(member: &EtcdMember) -> Result<()> {
     member.post("/v3/auth/user/add", &json!({ "name": ROOT, "password": PASSWORD }))?;
     member.post("/v3/auth/role/add", &json!({ "name": ROOT }))?;
     member.post("/v3/auth/user/grant", &json!({ "user": ROOT, "role": ROOT }))?;
     member.post("/v3/auth/enable", &json!({}))?;
-    Ok(())
-}
-
-/// A restarted member replays its WAL from the last write on, which brings back the tokens of all later logins. In
-/// production, other clients keep writing.
-pub(super) fn prevent_login_replay(member: &EtcdMember) -> Result<()> {
-    member.post("/v3/kv/put", &json!({ "key": SCRATCH_KEY }))?;
-    member.post("/v3/kv/deleterange", &json!({ "key": SCRATCH_KEY }))?;
     Ok(())
 }

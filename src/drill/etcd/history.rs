@@ -77,6 +77,12 @@ impl<'a> History<'a> {
         Ok(())
     }
 
+    /// A restarted member replays its WAL from the last write on, which brings back the tokens of all later logins. In
+    /// production, other clients keep writing.
+    pub(in crate::drill) fn prevent_login_replay(&self) -> Result<()> {
+        self.advance(2).map(drop)
+    }
+
     pub(in crate::drill) fn backup(&self) -> Result<Backup> {
         Backup::of(self.lab)
     }
@@ -102,7 +108,7 @@ impl<'a> History<'a> {
     fn request(&self, path: &str, body: &Value) -> Result<Value> {
         let mut last_error = None;
         for name in self.etcd.names() {
-            match self.etcd.member(&name)?.request(path, body) {
+            match self.etcd.member(&name)?.post(path, body) {
                 Ok(reply) => return Ok(reply),
                 Err(error) => last_error = Some(error),
             }

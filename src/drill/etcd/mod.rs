@@ -204,16 +204,8 @@ impl Etcd {
         Ok(())
     }
 
-    /// Call this before killing these members, so that they lose their tokens. It may take seconds.
-    pub(super) fn prepare_kill(&self, names: &[String]) -> Result<()> {
-        if !self.lab.as_ref().is_some_and(|lab| lab.client_port.has_auth) {
-            return Ok(());
-        }
-        for name in names {
-            let member = EtcdMember { timeout: AUTH_SETUP_TIMEOUT, ..self.member(name)? };
-            auth::prevent_login_replay(&member).with_context(|| format!("tokens may survive the restart of {name}"))?;
-        }
-        Ok(())
+    pub(super) fn is_lab_with_auth(&self) -> bool {
+        self.lab.as_ref().is_some_and(|lab| lab.client_port.has_auth)
     }
 
     /// The actions that apply `verb` to these members.

@@ -1,4 +1,4 @@
-//! The steps that change etcd's data while the service cannot see it.
+//! The steps that change etcd's data in the private lab.
 
 use std::time::Duration;
 
@@ -9,11 +9,18 @@ use crate::drill::etcd::{GrantedLease, History};
 use crate::drill::judge::etcd::{Grace, MAX_TTL};
 use crate::record::outcome::{Note, Outcome};
 
-impl Turn<'_, '_> {
-    fn change_history<T: Send>(&mut self, change: impl FnOnce(&History) -> Result<T> + Send) -> Result<T, Stop> {
+impl<'b> Turn<'_, 'b> {
+    fn change_history<T: Send>(&mut self, change: impl FnOnce(&History<'b>) -> Result<T> + Send) -> Result<T, Stop> {
         let history = History::of(self.state.etcd)?;
         let changed = self.execution.while_polling(|| Ok(change(&history)))?;
         changed.map_err(|error| Outcome::NotStaged(format!("{error:#}")).into())
+    }
+
+    pub(super) fn age_logins(&mut self) -> Result<(), Stop> {
+        if self.state.etcd.is_lab_with_auth() {
+            self.change_history(History::prevent_login_replay)?;
+        }
+        Ok(())
     }
 
     /// Returns all leases that the service had.
@@ -51,11 +58,11 @@ impl Turn<'_, '_> {
 
     pub(super) fn compact(&mut self) -> Result<Option<Note>, Stop> {
         self.execution.phase("compacting etcd's history");
-        self.change_history(|history| history.compact())?;
+        self.change_history(History::compact)?;
         if !self.uses_v2() {
             return Ok(None);
         }
-        self.change_history(|history| history.overflow_v2_history())?;
+        self.change_history(History::overflow_v2_history)?;
         Ok(Some(Note::V2KeysKept))
     }
 
@@ -65,7 +72,7 @@ impl Turn<'_, '_> {
             return Err(Outcome::Unavailable("a snapshot does not contain the keys of the v2 API".into()).into());
         }
         self.execution.phase("saving a snapshot");
-        self.change_history(|history| history.save_snapshot())?;
+        self.change_history(History::save_snapshot)?;
 
         let saved = self.execution.client.now();
         self.wait_until_working(saved, self.execution.drill.limits.timeout)?.ok_or(Stop::Retry)?;

@@ -87,6 +87,7 @@ impl Turn<'_, '_> {
             Step::Node(verb) => self.apply(verb, victims)?,
             Step::Roll => self.roll(victims)?,
             Step::MoveLeader => self.move_leader_off(victims)?,
+            Step::AgeLogins => self.age_logins()?,
             Step::AwaitQuorum => executed.at = self.await_quorum()?,
             Step::EndLeases => executed = self.end_leases()?,
             Step::Compact => executed.note = self.compact()?,

@@ -194,7 +194,7 @@ impl Turn<'_, '_> {
 
     /// Whether drill stops the service next.
     fn is_last_turn_of_this_run(&self) -> bool {
-        let plans = self.execution.drill.etcd.iter().flat_map(|options| &options.plans);
+        let plans = self.execution.drill.etcd_plans().iter();
         let mut later = plans.skip_while(|plan| plan.name != self.plan.name).skip(1);
         let next = later.find(|plan| self.state.etcd.check_needs(plan).is_ok());
         let has_next_turn = self.plan.victims == Victims::InUse && !self.state.turns.pending.is_empty();

@@ -24,7 +24,7 @@ impl Connection {
     /// Whether messages that the client had not asked for arrived throughout this time.
     pub(super) fn has_frequent_events(&self, since: Duration, until: Duration) -> bool {
         let mut times = vec![since];
-        times.extend(self.receipts.iter().filter(|at| (since..until).contains(at)));
+        times.extend(self.receipts.iter().filter(|at| (since..until).contains(*at)));
         times.push(until);
         let is_frequent = times.windows(2).all(|pair| pair[1].saturating_sub(pair[0]) <= MAX_EVENT_INTERVAL);
         is_frequent && has_unrequested_messages(self.transfers(since, until))

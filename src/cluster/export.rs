@@ -71,7 +71,7 @@ impl ExportedNode {
     /// compile until someone has decided that root cannot be made to run or open anything with it.
     fn import(self) -> Node {
         let Self { node, location, voter, group, servers, is_client, file } = self;
-        let Access { tls, server_names, credentials, master_name, tokens } = node.access;
+        let Access { tls, server_names, credentials, tokens, master_name } = node.access;
         Node {
             name: node.name,
             group,
@@ -84,7 +84,7 @@ impl ExportedNode {
             is_client,
             check: node.check.map(import_check),
             // The contents of files that the caller has read.
-            access: Access { tls, server_names, credentials, master_name, tokens },
+            access: Access { tls, server_names, credentials, tokens, master_name },
             voter,
             file,
 

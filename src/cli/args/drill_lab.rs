@@ -8,7 +8,9 @@ use crate::drill::LabConditions;
 
 const LAB: &str = "Private lab of --etcd";
 
+// clap waives `requires = "etcd"` if a peer is given, because a peer conflicts with `--etcd`.
 #[derive(Debug, Clone, Args)]
+#[group(conflicts_with = "peers")]
 #[expect(clippy::struct_field_names, reason = "clap derives the options from these names")]
 pub(crate) struct DrillLabArgs {
     /// etcd executable for the private lab [default: etcd from sudo's PATH].

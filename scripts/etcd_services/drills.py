@@ -50,7 +50,7 @@ def read_turns(record: Path) -> list[Any]:
 
 
 def drill(example: Example, rounds: list[str], record: Path) -> dict[str, Run]:
-    command = ["./drill.sh", f"--kinds={','.join(rounds)}", f"--out={record}"]
+    command = ["./drill.sh", "--jobs=1", f"--kinds={','.join(rounds)}", f"--out={record}"]
     if not example.is_privileged:
         command.append(f"--user={example.user}")
     with open(f"{record}.log", "w") as log:

@@ -81,7 +81,7 @@ pub(crate) struct DrillArgs {
     /// With --etcd, each job has its own private lab, copy of the service and `$PLAYDEAD_WORK`, and --request is allowed.
     /// The copies must not share a file or a Unix socket, or one could answer for another. Cannot be used with a URL or
     /// --nodes.
-    #[arg(short, long, value_name = "N", hide_short_help = true)]
+    #[arg(short, long, value_name = "N", overrides_with = "jobs", hide_short_help = true)]
     pub(crate) jobs: Option<NonZeroUsize>,
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "KIND", value_delimiter = ',')]
     #[arg(help = KINDS_HELP, long_help = kinds_long_help(), hide_possible_values = true)]
@@ -175,18 +175,21 @@ pub(crate) struct DrillArgs {
     pub(crate) etcd: Option<Option<String>>,
     /// Shell command that runs once before the service starts, e.g. to create keys.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
+    #[arg(conflicts_with = "peers")]
     pub(crate) setup: Option<String>,
     /// Shell command that must succeed whenever etcd has a quorum.
     ///
     /// For example, check that the service never claims a lock that etcd has given away. Failures during an election or
     /// a restart do not count.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
+    #[arg(conflicts_with = "peers")]
     pub(crate) always: Option<String>,
     /// Shell command that must succeed once the service has lost all members.
     ///
     /// For example, check that a primary has stopped taking writes. It must succeed in all-refused and all-silent, from
     /// the limit (15s, or --max-gap) until the heal. The service's lease should therefore be shorter than the limit.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
+    #[arg(conflicts_with = "peers")]
     pub(crate) when_alone: Option<String>,
     #[command(flatten)]
     pub(crate) lab: DrillLabArgs,

@@ -16,6 +16,9 @@ pub(crate) struct Watches {
     pub(crate) open: u64,
     /// The watch streams and v2 watches that the member's process has ever accepted.
     pub(crate) started: u64,
+    /// The events that it has sent to watches of the v3 API.
+    #[serde(default)]
+    pub(crate) events: u64,
     /// When that process started, in Unix time.
     pub(crate) process_start: u64,
     /// Whether it has had a request for the v2 API.
@@ -56,6 +59,7 @@ fn parse_watches(metrics: &str) -> Option<Watches> {
     Some(Watches {
         open: metric(metrics, "etcd_debugging_mvcc_watcher_total ")? + optional("etcd_debugging_store_watchers "),
         started: streams + optional("etcd_debugging_store_watch_requests_total "),
+        events: optional("etcd_debugging_mvcc_events_total "),
         process_start: optional("process_start_time_seconds "),
         has_v2_client: optional("etcd_http_received_total{") > 0,
     })
@@ -92,10 +96,11 @@ mod tests {
         let metrics = r#"# TYPE etcd_debugging_mvcc_watcher_total gauge
 etcd_debugging_mvcc_slow_watcher_total 9
 etcd_debugging_mvcc_watcher_total 2
+etcd_debugging_mvcc_events_total 5
 grpc_server_started_total{grpc_method="Watch",grpc_service="grpc.health.v1.Health",grpc_type="server_stream"} 9
 grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 1.000003e+06
 process_start_time_seconds 1.79869697535e+09"#;
-        let v3 = Watches { open: 2, started: 1_000_003, process_start: 1_798_696_975, has_v2_client: false };
+        let v3 = Watches { open: 2, started: 1_000_003, events: 5, process_start: 1_798_696_975, has_v2_client: false };
         assert_eq!(parse_watches(metrics), Some(v3));
 
         let with_v2 =
@@ -106,7 +111,7 @@ process_start_time_seconds 1.79869697535e+09"#;
 
     #[test]
     fn a_watch_is_new_if_it_has_started_since_and_is_still_open() {
-        let reading = |(open, started, process_start)| Watches { open, started, process_start, has_v2_client: false };
+        let reading = |(open, started, process_start)| Watches { open, started, process_start, ..Watches::default() };
         for (name, before, now, is_new) in [
             ("new", (0, 0, 7), (1, 1, 7), true),
             ("replaces one", (1, 1, 7), (1, 2, 7), true),

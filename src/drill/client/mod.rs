@@ -56,11 +56,11 @@ pub(super) struct Client {
     start: Instant,
     /// The end of the last poll. A pause after it is not recorded yet.
     pub(super) last_poll: Duration,
-    /// `None` after a final exit or a stop, until [`start_after`](Self::start_after) is called.
+    /// `None` after a final exit or a stop, until [`start_again`](Self::start_again) is called.
     next_start: Option<Instant>,
     /// Whether a long-running client is started again when it exits.
     is_supervised: bool,
-    /// The same for a part of a round of `--etcd`.
+    /// Whether drill restarts the service because a round of `--etcd` is in its grace period.
     pub(super) may_exit: bool,
     next_sample: Instant,
     /// Whether to sample as often as possible, to measure the short connections of a command.
@@ -302,6 +302,8 @@ impl Client {
         self.launcher.end_leftovers()?;
         self.next_start = None;
 
+        // Packets of the closed connections must not count for the next run.
+        std::thread::sleep(RERUN_PAUSE);
         self.sample()?;
         self.log().forget_observations();
         // The wait for the exit is not a pause.
@@ -309,11 +311,12 @@ impl Client {
         Ok(())
     }
 
-    pub(super) fn start_after(&mut self, delay: Duration) {
-        self.next_start = Some(Instant::now() + delay);
+    pub(super) fn start_again(&mut self) {
+        self.next_start = Some(Instant::now());
     }
 
-    /// Ends the client's process group and its requests. The next [`poll`](Self::poll) starts it again.
+    /// Ends the client's process group and its requests. The next [`poll`](Self::poll) starts it again, unless it has
+    /// exited for good.
     pub(super) fn end(&mut self) -> Result<()> {
         self.abandon_requests();
         let Some((process, operation)) = self.run.take() else { return Ok(()) };

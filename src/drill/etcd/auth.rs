@@ -14,7 +14,7 @@ pub(super) const FLAGS: [&str; 3] = [
     "--auth-token=simple",
     // With the default cost, logins time out on a busy machine.
     "--bcrypt-cost=4",
-    // A write is in the database when it is acknowledged, which `History::prevent_login_replay` relies on.
+    // A write is in the database when it is acknowledged, which `History::flush_logins` relies on.
     "--backend-batch-limit=1",
 ];
 

@@ -63,9 +63,11 @@ impl<'a> History<'a> {
     /// A watch can still start at the compacted revision, so this must be later than the service's next one.
     pub(in crate::drill) fn compact(&self) -> Result<()> {
         let revision = self.advance(2)?;
-        self.request("/v3/kv/compaction", &json!({ "revision": revision, "physical": true }))
-            .context("cannot compact")?;
-        Ok(())
+        match self.request("/v3/kv/compaction", &json!({ "revision": revision })) {
+            // An attempt that has timed out may have succeeded.
+            Err(error) if !error.to_string().contains("has been compacted") => Err(error.context("cannot compact")),
+            _ => Ok(()),
+        }
     }
 
     /// The v2 API has no compaction, but keeps only its latest events.
@@ -79,7 +81,7 @@ impl<'a> History<'a> {
 
     /// A restarted member replays its WAL from the last write on, which brings back the tokens of all later logins. In
     /// production, other clients keep writing.
-    pub(in crate::drill) fn prevent_login_replay(&self) -> Result<()> {
+    pub(in crate::drill) fn flush_logins(&self) -> Result<()> {
         self.advance(2).map(drop)
     }
 

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use self::Demand::{Failover, Recovery, ShortGaps};
 use self::Step::{
-    AgeLogins, AwaitQuorum, Compact, EndLeases, Fault, Flap, Heal, Isolate, MoveLeader, Node, Restore, Roll, Snapshot,
-    StartUnder, Unplug,
+    AwaitQuorum, Compact, EndLeases, Fault, Flap, FlushLogins, Heal, Isolate, MoveLeader, Node, Restore, Roll,
+    Snapshot, StartUnder, Unplug,
 };
 use self::Victims::{All, Busiest, FirstContact, InUse, Leader, Majority};
 use super::DrillKind::{self, DeadHost, DeadProcess, HungProcess};
@@ -26,7 +26,7 @@ static EVERYWHERE: &[Plan] = &[
     row("flap-host",    Busiest, &[Flap(DeadHost)],          &[Heal],                     ShortGaps, "dead-host for 2s of every 4s"),
     row("all-refused",  All,     &[Fault(DeadProcess)],      &[Heal],                     Recovery,  "every member refuses the service"),
     row("all-silent",   All,     &[Fault(DeadHost)],         &[Heal],                     Recovery,  "every member is unreachable"),
-    row("all-restart",  All,     &[AgeLogins, Node(Kill)],   &[Node(Start), AwaitQuorum], Recovery,  "every member is really killed and started"),
+    row("all-restart",  All,     &[FlushLogins, Node(Kill)], &[Node(Start), AwaitQuorum], Recovery,  "every member is really killed and started"),
 ];
 
 /// These join the default in the private lab.
@@ -67,7 +67,7 @@ pub(crate) enum Victims {
     InUse,
     /// The member with the service's watch, or else with most of its traffic.
     Busiest,
-    /// Just enough of the other members to leave that one without a quorum.
+    /// Just enough of the other members to leave the busiest member without a quorum.
     Majority,
     /// The member that the service contacts first when it starts.
     FirstContact,
@@ -96,7 +96,7 @@ pub(in crate::drill) enum Step {
     /// Makes sure that the failure causes no election, which would renew every lease.
     MoveLeader,
     /// With `--etcd-auth`, makes sure that a restart loses the tokens.
-    AgeLogins,
+    FlushLogins,
     AwaitQuorum,
     /// Revokes the leases that are short enough to wait for their replacement.
     EndLeases,
@@ -250,7 +250,7 @@ impl Plan {
 impl Step {
     fn needs(self) -> Vec<Need> {
         match self {
-            Fault(_) | Flap(_) | StartUnder(_) | Heal | AgeLogins | AwaitQuorum => Vec::new(),
+            Fault(_) | Flap(_) | StartUnder(_) | Heal | FlushLogins | AwaitQuorum => Vec::new(),
             Isolate | Unplug => vec![Need::Access],
             Node(verb) => vec![Need::Access, Need::Verb(verb)],
             Roll => vec![Need::Access, Need::Verb(Verb::Stop), Need::Verb(Start)],

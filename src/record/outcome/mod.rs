@@ -72,6 +72,8 @@ pub(crate) enum Outcome {
     Cached(CacheSign),
     /// `None` on a cluster whose counts include other clients.
     WatchesMissing(Option<Shortage>),
+    /// The watches are open, but etcd has sent them nothing since a compaction or a restore.
+    NoEvents,
     KeysMissing(Shortage),
     /// For how long a connect to the failed member has waited.
     EndlessConnect(Duration),
@@ -175,7 +177,6 @@ pub(crate) enum CacheSign {
     /// The longest time without data from a healthy member.
     NoData(Duration),
     NotMoved,
-    NoEvents,
     /// The name of a process that got no such data.
     LeftBehind(String),
 }
@@ -246,6 +247,7 @@ impl Outcome {
             Self::NotAffected { .. } => (Untested, "not-affected"),
             Self::Cached(_) => (Untested, "cached"),
             Self::WatchesMissing(_) => (Untested, "watches-missing"),
+            Self::NoEvents => (Untested, "no-events"),
             Self::KeysMissing(_) => (Untested, "keys-missing"),
             Self::EndlessConnect(_) => (Untested, "endless-connect"),
             Self::CheckNotRun(_) => (Untested, "check-not-run"),

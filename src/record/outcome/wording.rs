@@ -88,6 +88,9 @@ impl Outcome {
                 .hint(WRITE_AND_WAIT),
             Self::WatchesMissing(Some(shortage)) => missing(*shortage, "watches")
                 .hint("open every watch again after an error, and make --request test each watch and each worker"),
+            Self::NoEvents => summary("its watches got no events")
+                .reason("etcd sent no event to any watch after the heal, and --request did not notice (--allow-offline accepts that)")
+                .hint(WRITE_AND_WAIT),
             Self::KeysMissing(shortage) => missing(*shortage, "keys with a lease")
                 .hint("when a lease has expired, get a new one and write its keys again; make --request test them"),
             Self::EndlessConnect(time) => summary("a connect did not time out")
@@ -234,7 +237,6 @@ fn cache_reason(sign: &CacheSign, victims: &str) -> String {
     let sign = match sign {
         CacheSign::NoData(time) => format!("received no data from a healthy member for {}", seconds(*time)),
         CacheSign::NotMoved => format!("nothing shows that its work has moved away from {victims}"),
-        CacheSign::NoEvents => "none of its watches received events afterwards".into(),
         CacheSign::LeftBehind(process) => format!("{process} received no data from a healthy member"),
     };
     format!("the service kept answering, but {sign} (--allow-offline accepts that)")

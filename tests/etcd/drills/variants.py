@@ -140,6 +140,11 @@ class WaitsForRenewal(Agent):
         super().hold_lock()
 
 
+class Floods(Poller):
+    def handle(self, error):
+        time.sleep(0.003)
+
+
 class CrashesLate(Poller):
     """Panics 8 s after its last error."""
 

@@ -79,8 +79,8 @@ pub(super) fn missing(round: &Recording) -> Option<Outcome> {
     let limit = round.limit_to_work();
     let leases = round.seen.censuses.iter().flat_map(|(_, census)| census.short_leases());
     let longest_ttl = leases.map(|lease| lease.ttl).max().unwrap_or_default();
-    // The limit already includes the extra time.
-    let ttl = longest_ttl.saturating_sub(round.grace.unwrap_or_default().extra_time);
+    // The limit already includes the TTL of a revoked lease.
+    let ttl = longest_ttl.saturating_sub(round.grace.unwrap_or_default().revoked_ttl);
 
     let expected = round.before.counts;
     if let Some(shortage) = shortage(&watches(round), expected.watches, limit) {

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use super::{Case, Recording, counts, rules};
+use super::{Case, Recording, catch_up, counts, rules};
 use crate::drill::judge::{Evidence, MARGIN, Pace};
-use crate::drill::spec::{Complication, Demand, Effect};
+use crate::drill::spec::{Demand, Effect};
 use crate::inject::{Flow, Verdict};
 use crate::linux::netlink::sockets::TcpTimer;
 use crate::record::outcome::{CacheSign, Outcome};
@@ -119,20 +119,11 @@ pub(super) fn about_missing_parts(case @ Case { round, .. }: Case) -> Option<Out
     if has_lost_watch_on_shared_cluster(case) {
         return Some(Outcome::WatchesMissing(None));
     }
-    if round.complication == Some(Complication::Restore) && is_catching_up_unproven(case) {
-        // etcd counts a watch that waits for a future revision like any other.
-        return Some(Outcome::Cached(CacheSign::NoEvents));
+    if catch_up::lacks_events(round) {
+        return Some(Outcome::NoEvents);
     }
     let endless_connect = longest_pending_connect(case).filter(|time| *time > connect_limit(case));
     counts::missing(round).or(endless_connect.map(Outcome::EndlessConnect)).or(lacks_check)
-}
-
-/// Whether etcd's history has changed under a watch that neither the requests nor any event have tested.
-pub(super) fn is_catching_up_unproven(Case { round, evidence }: Case) -> bool {
-    matches!(round.complication, Some(Complication::Compaction | Complication::Restore))
-        && round.before.counts.watches > 0
-        && !evidence.is_down_throughout()
-        && !round.has_events()
 }
 
 /// Of the connects that began within `--down`, and that a victim has left unanswered until the end of the failure. A

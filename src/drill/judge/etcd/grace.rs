@@ -15,8 +15,10 @@ pub(in crate::drill) struct Grace {
     /// Before this time, a service that works may not have noticed its loss yet.
     pub(in crate::drill) earliest_end: Duration,
     pub(in crate::drill) until: Option<Duration>,
-    /// What it adds to the limit: the usual start time, or the longest TTL that drill has cut short.
-    pub(in crate::drill) extra_time: Duration,
+    /// How long the service takes to start without a fault, if drill has started it.
+    pub(in crate::drill) start_time: Duration,
+    /// The longest TTL among the leases that drill has revoked.
+    pub(in crate::drill) revoked_ttl: Duration,
 }
 
 impl Grace {
@@ -27,12 +29,13 @@ impl Grace {
 
 impl Recording {
     pub(in crate::drill) fn begin_grace(&mut self, grace: Grace) {
+        let extra_time = grace.start_time + grace.revoked_ttl;
         let limits = &mut self.limits;
         if self.demand == Demand::Recovery {
-            limits.recover = Some(limits.for_recovery() + grace.extra_time);
+            limits.recover = Some(limits.for_recovery() + extra_time);
         } else {
-            limits.gap = Some(limits.for_gaps() + grace.extra_time);
-            limits.notice = limits.notice.map(|limit| limit + grace.extra_time);
+            limits.gap = Some(limits.for_gaps() + extra_time);
+            limits.notice = limits.notice.map(|limit| limit + extra_time);
         }
         self.grace = Some(grace);
     }

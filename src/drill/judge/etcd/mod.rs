@@ -1,8 +1,9 @@
 //! Judges the recording of one failure of `--etcd`.
 //!
-//! `rules` has what fails a round, `doubts` and `counts` what leaves it untested, and `causes` what selects a hint.
-//! `timing` tells the runner whether something is still undecided.
+//! `rules` has what fails a round, `doubts`, `counts` and `catch_up` what leaves it untested, and `causes` what selects
+//! a hint. `timing` tells the runner whether something is still undecided.
 
+mod catch_up;
 mod causes;
 mod counts;
 mod doubts;
@@ -220,7 +221,7 @@ impl<'a> Case<'a> {
     fn notes(self, outcome: &Outcome) -> Vec<Note> {
         let fault = &self.round.fault;
         let mut notes = self.round.seen.notes.clone();
-        if outcome.result() == RoundResult::Passed && doubts::is_catching_up_unproven(self) {
+        if outcome.result() == RoundResult::Passed && catch_up::is_unproven(self.round) {
             notes.push(Note::CatchingUpUnproven);
         }
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::{Case, Recording, counts, doubts, rules};
+use super::{Case, Recording, catch_up, counts, doubts, rules};
 use crate::drill::judge::gaps::have_stopped;
 use crate::drill::judge::{Assume, Evidence, MARGIN};
 use crate::drill::spec::Demand;
@@ -85,7 +85,8 @@ fn is_recovery_undecided(case @ Case { round, evidence }: Case) -> bool {
         && have_stopped(&relapses, QUIET, streak.last);
 
     let has_time = trace.pauses.unpaused(fault.ended(), fault.end) <= round.limits.for_recovery();
-    let awaits_watch = has_time && round.demand == Demand::Recovery && doubts::has_lost_watch_on_shared_cluster(case);
+    let lacks_watch = doubts::has_lost_watch_on_shared_cluster(case) || catch_up::lacks_events(round);
+    let awaits_watch = has_time && round.demand == Demand::Recovery && lacks_watch;
     let awaits_data = rules::first_data_after(case, rules::end_of_errors(case)).is_none();
     let awaits_reply = rules::stalls_after_heal(case).iter().any(|stall| stall.is_open);
     !is_steady || awaits_watch || awaits_data || awaits_reply || counts::are_undecided(round)

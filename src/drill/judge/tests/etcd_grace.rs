@@ -1,5 +1,7 @@
 //! The rounds of `--etcd` that start the service or change etcd's history. The times are those of `etcd.rs`.
 
+use std::ops::Range;
+
 use super::case::{Case, END, assert_hint, ms};
 use super::etcd::{check, service, unaware, with, with_lease, with_watches};
 use crate::drill::judge::Observed;
@@ -9,7 +11,7 @@ use crate::record::outcome::Note;
 
 /// The grace period adds 3 s to the limit of 5 s.
 fn with_grace(kind: &str, from: u64, until: Option<u64>) -> Case {
-    let grace = Grace { from: ms(from), until: until.map(ms), extra_time: ms(3000), ..Grace::default() };
+    let grace = Grace { from: ms(from), until: until.map(ms), revoked_ttl: ms(3000), ..Grace::default() };
     let case = with(service(kind), |etcd| etcd.begin_grace(grace));
     case.with(|case| case.limits = case.etcd.as_ref().unwrap().limits)
 }
@@ -68,13 +70,38 @@ fn a_grace_period_lasts_until_the_service_has_everything_back_or_has_had_its_tim
     }
 }
 
+/// A service that recovers, and whose watch gets events only in this time.
+fn with_events(kind: &str, during: Range<u64>) -> Case {
+    with(with_watches(service(kind).ok(12_100..END), |_| [1, 0]), |etcd| {
+        let censuses = &mut etcd.seen.censuses;
+        censuses.insert(0, (ms(0), censuses[0].1.clone()));
+        for (at, census) in censuses {
+            let watches = census.watches.values_mut().flatten().next().unwrap();
+            watches.events = u64::try_from(at.as_millis()).unwrap().clamp(during.start, during.end);
+        }
+    })
+}
+
 #[test]
-fn a_request_that_needs_no_etcd_does_not_show_that_a_watch_has_caught_up() {
-    let cached = |kind| with_watches(service(kind).lines(2000..12_000).ok(12_000..END), |_| [1, 0]);
+fn an_open_watch_needs_events_after_a_restore_and_a_busy_one_after_a_compaction() {
     check(vec![
-        ("cached", cached("restore"), Untested, "cache"),
-        ("needs etcd", with_watches(service("restore").ok(12_100..END), |_| [1, 0]), Passed, "recovered"),
+        ("restored", with_events("restore", 0..END), Passed, "recovered"),
+        ("quiet after a restore", with_events("restore", 0..0), Untested, "no events"),
+        ("compacted", with_events("long-outage", 0..END), Passed, "recovered"),
+        ("cancelled", with_events("long-outage", 0..2000), Untested, "no events"),
+        ("one earlier event", with_events("long-outage", 1000..1001), Passed, "recovered"),
     ]);
-    assert_eq!(cached("long-outage").judge().etcd.unwrap().notes, [Note::CatchingUpUnproven]);
+    assert!(with_events("restore", 0..0).recording_at(16_900).is_undecided());
+    assert!(!with_events("restore", 0..0).recording_at(17_100).is_undecided());
     assert_hint(&service("restore").judge(), "--bump-revision");
+}
+
+#[test]
+fn only_a_request_that_waits_through_the_heal_shows_that_the_service_has_caught_up() {
+    for kind in ["long-outage", "start-alone"] {
+        let notes = |start, end| with_events(kind, 0..END).operation(start, Some(end)).judge().etcd.unwrap().notes;
+        assert_eq!(notes(9000, 12_100), []);
+        assert_eq!(notes(9000, 12_050), [Note::CatchingUpUnproven]);
+        assert_eq!(notes(12_010, 12_100), [Note::CatchingUpUnproven]);
+    }
 }

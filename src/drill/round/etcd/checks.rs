@@ -18,13 +18,20 @@ impl Turn<'_, '_> {
     /// Ends the grace period if it is over. The runs of `--always` in it do not count.
     pub(super) fn update_grace(&mut self, round: &mut Recording) {
         let client = &mut *self.execution.client;
-        let last_run = client.always.as_ref().and_then(|always| always.runs.last());
-        if round.is_grace_over(last_run.is_none_or(|run| run.failure.is_none()))
+        let since = client.log().start + round.fault.earliest_recovery();
+        let does_always_hold = match &client.always {
+            Some(always) => always.runs.last().is_some_and(|run| run.start > since && run.failure.is_none()),
+            None => true,
+        };
+        if round.is_grace_over(does_always_hold)
             && let Some(grace) = &mut round.grace
         {
             grace.until = Some(client.now());
             client.may_exit = false;
             client.log().missed_error = None;
+            if let Some(always) = &mut client.always {
+                always.start_at(Instant::now());
+            }
         }
         self.state.forgive_always(client);
     }

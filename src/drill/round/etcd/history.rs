@@ -1,7 +1,5 @@
 //! The steps that change etcd's data in the private lab.
 
-use std::time::Duration;
-
 use anyhow::Result;
 
 use super::{Executed, Stop, Turn};
@@ -10,69 +8,78 @@ use crate::drill::judge::etcd::{Grace, MAX_TTL};
 use crate::record::outcome::{Note, Outcome};
 
 impl<'b> Turn<'_, 'b> {
-    fn change_history<T: Send>(&mut self, change: impl FnOnce(&History<'b>) -> Result<T> + Send) -> Result<T, Stop> {
+    fn with_history<T: Send>(&mut self, work: impl FnOnce(&History<'b>) -> Result<T> + Send) -> Result<T, Stop> {
         let history = History::of(self.state.etcd)?;
-        let changed = self.execution.while_polling(|| Ok(change(&history)))?;
-        changed.map_err(|error| Outcome::NotStaged(format!("{error:#}")).into())
+        let result = self.execution.while_polling(|| Ok(work(&history)))?;
+        result.map_err(|error| Outcome::NotStaged(format!("{error:#}")).into())
     }
 
-    pub(super) fn age_logins(&mut self) -> Result<(), Stop> {
+    pub(super) fn flush_logins(&mut self) -> Result<(), Stop> {
         if self.state.etcd.is_lab_with_auth() {
-            self.change_history(History::prevent_login_replay)?;
+            self.with_history(History::flush_logins)?;
         }
         Ok(())
     }
 
-    /// Returns all leases that the service had.
-    pub(super) fn revoke_leases_up_to(&mut self, max_ttl: Duration) -> Result<Vec<GrantedLease>, Stop> {
-        let spared = self.state.setup_leases.clone();
-        self.change_history(|history| {
-            let mut leases = history.leases()?;
-            leases.retain(|lease| !spared.contains(&lease.id));
-            for lease in leases.iter().filter(|lease| lease.ttl <= max_ttl) {
-                history.revoke(lease.id)?;
-            }
-            Ok(leases)
-        })
+    /// All leases but those of `--setup`.
+    fn list_leases(&mut self) -> Result<Vec<GrantedLease>, Stop> {
+        let mut leases = self.with_history(History::leases)?;
+        leases.retain(|lease| !self.state.setup_leases.contains(&lease.id));
+        Ok(leases)
+    }
+
+    fn revoke(&mut self, leases: &[GrantedLease]) -> Result<(), Stop> {
+        self.with_history(|history| leases.iter().try_for_each(|lease| history.revoke(lease.id)))
+    }
+
+    pub(super) fn revoke_all_leases(&mut self) -> Result<(), Stop> {
+        let leases = self.list_leases()?;
+        self.revoke(&leases)
+    }
+
+    pub(super) fn remember_leases(&mut self) -> Result<(), Stop> {
+        self.state.leases_at_outage = self.list_leases()?.iter().map(|lease| lease.id).collect();
+        Ok(())
     }
 
     pub(super) fn end_leases(&mut self) -> Result<Executed, Stop> {
         let at = self.execution.client.now();
+        let mut leases = self.list_leases()?;
+        leases.retain(|lease| self.state.leases_at_outage.contains(&lease.id));
+        let kept: Vec<_> =
+            leases.extract_if(.., |lease| lease.ttl > MAX_TTL).map(|lease| (lease.id, lease.ttl)).collect();
+        self.execution.client.may_exit = !leases.is_empty();
+        self.revoke(&leases)?;
+
         let mut grace = None;
-        let mut kept = Vec::new();
-        for lease in self.revoke_leases_up_to(MAX_TTL)? {
-            if lease.ttl > MAX_TTL {
-                kept.push((lease.id, lease.ttl));
-                continue;
-            }
+        for lease in leases {
             let grace = grace.get_or_insert(Grace { from: at, ..Grace::default() });
-            grace.extra_time = grace.extra_time.max(lease.ttl);
+            grace.revoked_ttl = grace.revoked_ttl.max(lease.ttl);
             if !lease.has_keys {
                 // No count will show when the service has noticed.
                 grace.earliest_end = grace.earliest_end.max(at + lease.ttl);
             }
         }
-        self.execution.client.may_exit = grace.is_some();
         Ok(Executed { at, grace, note: (!kept.is_empty()).then_some(Note::LongLeases(kept)) })
     }
 
     pub(super) fn compact(&mut self) -> Result<Option<Note>, Stop> {
         self.execution.phase("compacting etcd's history");
-        self.change_history(History::compact)?;
+        self.with_history(History::compact)?;
         if !self.uses_v2() {
             return Ok(None);
         }
-        self.change_history(History::overflow_v2_history)?;
+        self.with_history(History::overflow_v2_history)?;
         Ok(Some(Note::V2KeysKept))
     }
 
-    /// Then waits for a whole request, whose write shows the service a revision that the restore will take back.
+    /// Saves a snapshot, then waits for a request whose write the restore will lose.
     pub(super) fn save_snapshot(&mut self) -> Result<(), Stop> {
         if self.uses_v2() {
             return Err(Outcome::Unavailable("a snapshot does not contain the keys of the v2 API".into()).into());
         }
         self.execution.phase("saving a snapshot");
-        self.change_history(History::save_snapshot)?;
+        self.with_history(History::save_snapshot)?;
 
         let saved = self.execution.client.now();
         self.wait_until_working(saved, self.execution.drill.limits.timeout)?.ok_or(Stop::Retry)?;

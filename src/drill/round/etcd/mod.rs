@@ -53,6 +53,8 @@ struct State<'a> {
     counts: Option<Counts>,
     /// The leases of `--setup`, which do not belong to the service.
     setup_leases: Vec<LeaseId>,
+    /// The leases at the start of `long-outage`. A later one belongs to a request or a check.
+    leases_at_outage: Vec<LeaseId>,
     /// Measured before the first start round.
     usual_start: Option<UsualStart>,
     usage: Usage,
@@ -130,6 +132,7 @@ impl<'a> EtcdRounds<'a> {
             pace: Pace::default(),
             counts: None,
             setup_leases: Vec::new(),
+            leases_at_outage: Vec::new(),
             usual_start: None,
             usage: Usage::new(),
             left: BTreeMap::new(),

@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use super::usage::connected;
 use super::{Executed, Stop, Turn};
 use crate::drill::judge::etcd::Grace;
 use crate::drill::judge::{Assume, Pace};
@@ -36,15 +35,24 @@ impl Turn<'_, '_> {
         self.require_no_late_damage(working_since)?;
 
         self.execution.phase("restarting the service without a fault");
-        let stopped = self.stop_service()?;
-        if !connected(etcd, &self.execution.client.log()).is_empty() {
-            return Err(self.starts_only_once("a process of the first run is still connected to etcd".into()));
+        self.stop_service()?;
+        self.spare_requests_for(limits.timeout);
+        if self.is_old_run_alive()? {
+            return Err(self.starts_only_once("a process of the first run still uses etcd".into()));
         }
-        let started = self.execution.client.now() + WRITE_TIME;
-        self.execution.client.start_after(WRITE_TIME);
+
+        // The pending request gets its usual time once the service has reached etcd.
+        let started = self.execution.client.now();
+        self.execution.client.start_again();
+        self.execution.wait(|log, now| {
+            log.sockets.has_peer_answered() || log.last_exit.is_some() || now > started + limits.timeout
+        })?;
+        let request_deadline = self.execution.client.now() + request_limit;
+        self.spare_requests_for(request_limit);
         let Some(since) = self.wait_for_new_run(limits.timeout + request_limit)? else {
             return Err(self.starts_only_once(self.last_error()));
         };
+        self.spare_requests_for(Duration::ZERO);
         self.state.forgive_always(self.execution.client);
 
         let log = self.execution.client.log();
@@ -54,9 +62,18 @@ impl Turn<'_, '_> {
         self.state.usual_start = Some(UsualStart {
             time: Duration::from_secs(since.saturating_sub(started).as_secs() + 1),
             first_contact: first_contact.context("the cluster has no members")?,
-            serves_earlier_requests: since < stopped + request_limit,
+            serves_earlier_requests: since < request_deadline,
         });
         Ok(since)
+    }
+
+    /// Observes the stopped service for long enough that a request writes its key.
+    fn is_old_run_alive(&mut self) -> Result<bool> {
+        let client = &self.execution.client;
+        let interval = client.requests.as_ref().map(|requests| requests.every).unwrap_or_default();
+        let end = client.now() + interval + WRITE_TIME;
+        self.execution.wait(|_, now| now > end)?;
+        Ok(self.execution.client.log().sockets.has_peer_answered())
     }
 
     fn starts_only_once(&self, error: String) -> Stop {
@@ -64,30 +81,29 @@ impl Turn<'_, '_> {
         Outcome::StartsOnlyOnce { error, is_skipped }.into()
     }
 
-    /// Returns when the service had ended. Its leases end too, so that the next run does not wait for its own lock.
-    pub(super) fn stop_service(&mut self) -> Result<Duration, Stop> {
+    /// The service's leases end too, so that the next run does not wait for its own lock.
+    pub(super) fn stop_service(&mut self) -> Result<(), Stop> {
         self.execution.client.stop()?;
-        let stopped = self.execution.client.last_poll;
         self.state.usage.forget_before(&self.state.etcd.names(), Instant::now());
         self.state.left.clear();
         if self.state.etcd.is_private() {
-            self.revoke_leases_up_to(Duration::MAX)?;
+            self.revoke_all_leases()?;
         }
-        Ok(stopped)
+        Ok(())
     }
 
     /// Starts the stopped service, and repeats that if it works without having tried a victim.
     pub(super) fn start_service(&mut self, victims: &[String]) -> Result<Executed, Stop> {
-        let extra_time = self.usual_start()?.time;
+        let start_time = self.usual_start()?.time;
         self.execution.client.may_exit = true;
         let mut starts = 1;
         loop {
             let at = self.execution.client.sample()?;
-            self.execution.client.start_after(Duration::ZERO);
-            if starts == MAX_STARTS || !self.works_without_trying(victims, at, extra_time)? {
+            self.execution.client.start_again();
+            if starts == MAX_STARTS || !self.works_without_trying(victims, at, start_time)? {
                 return Ok(Executed {
                     at,
-                    grace: Some(Grace { from: at, extra_time, ..Grace::default() }),
+                    grace: Some(Grace { from: at, start_time, ..Grace::default() }),
                     note: None,
                 });
             }

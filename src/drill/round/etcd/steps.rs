@@ -87,7 +87,7 @@ impl Turn<'_, '_> {
             Step::Node(verb) => self.apply(verb, victims)?,
             Step::Roll => self.roll(victims)?,
             Step::MoveLeader => self.move_leader_off(victims)?,
-            Step::AgeLogins => self.age_logins()?,
+            Step::FlushLogins => self.flush_logins()?,
             Step::AwaitQuorum => executed.at = self.await_quorum()?,
             Step::EndLeases => executed = self.end_leases()?,
             Step::Compact => executed.note = self.compact()?,
@@ -187,6 +187,7 @@ impl Turn<'_, '_> {
             if self.wait_for_steady_cluster()?.is_none() {
                 return Err(Outcome::Unhealthy(health.summary()).into());
             }
+            self.abandon_request_without_quorum();
         }
         Ok(())
     }

@@ -62,25 +62,18 @@ impl Turn<'_, '_> {
         let requested = self.execution.client.sample()?;
         let executed = self.execute(failure, victims, rules)?;
         let completed = self.execution.client.sample()?;
-
-        // To the measurements, every failure is like a dead host: it ends, and the peer keeps its connections.
-        let drill = self.execution.drill;
-        let at = executed.at.max(requested);
-        let mut fault = FaultHistory::new(DrillKind::DeadHost, working_since, drill.down, [requested, at, completed]);
-        if failure == Step::Roll {
-            fault.active = at;
-            fault.planned_end = completed.max(at + drill.down);
-        } else if self.plan.starts_service() {
-            // The times count from the start of the service, but `--down` from its first contact with a victim.
-            let planned_end = fault.planned_end.max(at + self.usual_start()?.time + drill.limits.for_gaps());
-            fault = FaultHistory { working_since: at, requested: at, active: at, planned_end, ..fault };
+        if self.plan.end.contains(&Step::EndLeases) {
+            self.remember_leases()?;
         }
+
+        let mut fault =
+            self.fault_history(failure, working_since, [requested, executed.at.max(requested), completed])?;
         fault.server_ports = before.failing.iter().map(std::net::SocketAddr::port).collect();
         let mut round = Recording {
             demand: self.plan.demand,
             effect: self.plan.effect(),
             complication: self.plan.complication(),
-            limits: drill.limits,
+            limits: self.execution.drill.limits,
             grace: None,
             pace: self.state.pace,
             before,
@@ -90,6 +83,23 @@ impl Turn<'_, '_> {
         };
         executed.add_to(&mut round);
         Ok(round)
+    }
+
+    /// `times` are when the step began, took effect and ended. A restart already tests the service before its end.
+    fn fault_history(&self, failure: Step, working_since: Duration, times: [Duration; 3]) -> Result<FaultHistory> {
+        let [_, at, completed] = times;
+        let drill = self.execution.drill;
+        // To the measurements, every failure is like a dead host: it ends, and the peer keeps its connections.
+        let fault = FaultHistory::new(DrillKind::DeadHost, working_since, drill.down, times);
+        Ok(match failure {
+            Step::Roll => FaultHistory { active: at, planned_end: completed.max(at + drill.down), ..fault },
+            Step::StartUnder(_) => {
+                // The times count from the start of the service, but `--down` from its first contact with a victim.
+                let planned_end = fault.planned_end.max(at + self.usual_start()?.time + drill.limits.for_gaps());
+                FaultHistory { working_since: at, requested: at, active: at, planned_end, ..fault }
+            }
+            _ => fault,
+        })
     }
 
     /// A check that still had a failing member among its endpoints could fail through no fault of the service.

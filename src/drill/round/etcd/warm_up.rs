@@ -78,7 +78,7 @@ impl Turn<'_, '_> {
         if was_restarted {
             self.execution.phase("the service did not recover; restarting it");
             self.stop_service()?;
-            self.execution.client.start_after(Duration::ZERO);
+            self.execution.client.start_again();
             if let Some(since) = self.wait_for_new_run(drill.limits.timeout)? {
                 return Ok(since);
             }

@@ -1,18 +1,7 @@
 #!/usr/bin/env bash
 # The private lab of `playdead drill --etcd` with TLS, authentication, host names and extra flags.
 
-source "$TESTS/kit/src/cluster.sh"
-
-install -m 755 "$TESTS"/../examples/agent/*.* .
-
-# drill CODE ARGUMENT...
-drill() {
-  local code=0
-  playdead drill --etcd --json --every 500ms "${@:2}" >drill.json 2>drill.log || code=$?
-  [ "$code" = "$1" ] || fail "drill exits with $code instead of $1: $(cat drill.log drill.json)"
-}
-
-holds() { jq -e "$1" drill.json >/dev/null || fail "not true: $1: $(cat drill.log drill.json)"; }
+source "$TESTS/kit/src/etcd_drill.sh"
 
 # in_lab OPTION... <SCRIPT: runs the script as the service of an unprivileged user. Its end also ends the drill.
 in_lab() {
@@ -22,7 +11,7 @@ in_lab() {
 
 # tier: slow
 test_the_sound_agent_passes_under_all_conditions() {
-  drill 0 --etcd-tls --etcd-auth --etcd-host-names --down 9s --kinds hung-process --request ./works.sh -- sh -c '
+  drill 0 --etcd --every 500ms --etcd-tls --etcd-auth --etcd-host-names --down 9s --kinds hung-process --request ./works.sh -- sh -c '
     etcdctl move-leader "$(etcdctl member list | grep ", etcd1," | cut -d, -f1)" && exec ./agent.py'
   holds '.rounds[1] | .result == "passed" and .members == ["etcd1"]'
   grep -q 'moving the leadership from etcd1' drill.log
@@ -32,7 +21,7 @@ test_the_sound_agent_passes_under_all_conditions() {
 # The agent meets the second member's certificate only if the fault covers both addresses of the first.
 # tier: extra
 test_an_agent_that_expects_the_first_name_cannot_fail_over() {
-  drill 3 --etcd-tls --etcd-host-names --down 4s --kinds dead-process --request ./works.sh --out record -- \
+  drill 3 --etcd --every 500ms --etcd-tls --etcd-host-names --down 4s --kinds dead-process --request ./works.sh --out record -- \
     ./agent.py --defect expects-first-name
   holds '.rounds[1] | .result == "failed" and .members == ["etcd1"]'
   grep -rq "etcd2:2379: .*certificate is not valid for 'etcd1'" record/output
@@ -41,9 +30,8 @@ test_an_agent_that_expects_the_first_name_cannot_fail_over() {
 # The request writes nothing before the kill, so a replay of the WAL would bring the token back.
 # tier: slow
 test_a_restart_loses_the_token_and_the_certificate_does_not_replace_it() {
-  install -m 755 "$TESTS/etcd/drills/variants.py" .
   sed -i 's/Etcd(None)/Etcd(self.defect)/' variants.py
-  drill 3 --etcd-tls --etcd-auth --down 4s --kinds all-restart \
+  drill 3 --etcd --every 500ms --etcd-tls --etcd-auth --down 4s --kinds all-restart \
     --request 'if grep -qs refused /run/agent.log; then ./works.sh; fi' -- \
     sh -c 'exec ./variants.py Poller --defect never-logs-in-again 2>/run/agent.log'
   holds '.rounds[1].result == "failed"'

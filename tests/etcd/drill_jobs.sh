@@ -1,9 +1,7 @@
 #!/usr/bin/env bash
 # `playdead drill --etcd --jobs`. `src/drill/split.rs` tests which job gets which round.
 
-source "$TESTS/kit/src/cluster.sh"
-
-install -m 755 "$TESTS"/../examples/agent/*.* .
+source "$TESTS/kit/src/etcd_drill.sh"
 
 # Each copy of the service adds a line to /run/copies, and then runs its arguments.
 cat >copy.sh <<'END'
@@ -13,15 +11,6 @@ echo "$PLAYDEAD_WORK $(sed -n 's/^0:://p' /proc/self/cgroup) $(readlink /proc/se
 exec "$@"
 END
 chmod +x copy.sh
-
-# drill CODE ARGUMENT...
-drill() {
-  local code=0
-  playdead drill --etcd --json --every 500ms "${@:2}" >drill.json 2>drill.log || code=$?
-  [ "$code" = "$1" ] || fail "drill exits with $code instead of $1: $(cat drill.log drill.json)"
-}
-
-holds() { jq -e "$1" drill.json >/dev/null || fail "not true: $1: $(cat drill.log drill.json)"; }
 
 has_two_separate_copies() {
   local field
@@ -52,7 +41,7 @@ test_jobs_need_the_private_lab() {
 # tier: slow
 test_two_jobs_give_one_report_in_the_serial_order() {
   # The first job has only dead-process, which starts before all-refused.
-  drill 3 --jobs 2 --kinds all-silent,all-refused,dead-process --max-gap 5s --down 6s --recover-within 15s \
+  drill 3 --etcd --every 500ms --jobs 2 --kinds all-silent,all-refused,dead-process --max-gap 5s --down 6s --recover-within 15s \
     --settle 1s --out record --request ./works.sh -- ./copy.sh ./agent.py --defect pinned
   holds '[.rounds[] | "\(.kind):\(.result)"] ==
     ["no-fault:passed", "all-silent:passed", "all-refused:passed", "dead-process:failed"]'
@@ -68,7 +57,7 @@ test_two_jobs_give_one_report_in_the_serial_order() {
 
 # tier: slow
 test_an_error_in_one_job_ends_the_drill() {
-  drill 1 --jobs 2 --kinds dead-process,dead-host,all-refused,all-silent --out record --request ./works.sh -- \
+  drill 1 --etcd --every 500ms --jobs 2 --kinds dead-process,dead-host,all-refused,all-silent --out record --request ./works.sh -- \
     ./copy.sh sh -c 'mkdir /run/fixed && exec ./agent.py'
   grep -q 'job [12]: .*/run/fixed.*move it into $PLAYDEAD_WORK' drill.log
   holds '.outcome == "broken" and .rounds[0].kind == "no-fault" and all(.rounds[]; .kind | startswith("all-") | not)'

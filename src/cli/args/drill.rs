@@ -25,7 +25,7 @@ const CLIENT: &str = "Client";
 const FILTERS: &str = "Traffic filters";
 
 const EXAMPLES: &str = "Examples:
-  sudo playdead drill --etcd --request ./works.sh -- ./service
+  sudo playdead drill --etcd --jobs 4 --every 500ms --request ./works.sh -- ./service
   playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client
   playdead drill db1:5432 --request http://localhost:8000/orders --strict -- ./app";
 
@@ -37,7 +37,8 @@ forgotten drops the packets of open connections, like a NAT that has lost its st
 command or service keeps no connection between operations. power-cycle is a host that hangs, dies and returns without \
 its connections. `playdead explain KIND` describes each of these failures.
 
---etcd has its own rounds, and runs all of them by default:";
+--etcd has its own rounds. By default, it runs all except restore in the private lab, and those up to all-restart on \
+your own cluster. long-outage and restore need the private lab. The start rounds need COMMAND, and always run last:";
 
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
@@ -65,7 +66,8 @@ pub(crate) struct DrillArgs {
     /// COMMAND is the service, and its output is not judged. Without COMMAND, drill tests a running service, so damage
     /// can carry over between rounds.
     ///
-    /// With --etcd, the best request writes a key and waits until the service shows the new value.
+    /// With --etcd, the best request writes a new key, deletes the old one, and waits until the service shows both
+    /// changes.
     #[arg(long, value_name = "URL|COMMAND", conflicts_with = "judge")]
     pub(crate) request: Option<Request>,
     /// Interval between requests, shorter than --down [default: 200ms].
@@ -78,9 +80,9 @@ pub(crate) struct DrillArgs {
     /// Each round gets its own `--scope command`, so the fault must be in the namespace where COMMAND runs. The clients
     /// must not bind the same port or share data. Cannot be used with --request or another scope.
     ///
-    /// With --etcd, each job has its own private lab, copy of the service and `$PLAYDEAD_WORK`, and --request is allowed.
-    /// The copies must not share a file or a Unix socket, or one could answer for another. Cannot be used with a URL or
-    /// --nodes.
+    /// With --etcd, --request is allowed, but your own cluster is not. Each job has its own private lab, copy of the
+    /// service, loopback and `$PLAYDEAD_WORK`. Fixed ports are fine, but fixed paths are not, because one copy could
+    /// answer for another. Each copy sees only its job's rounds, so damage that builds up may show only with one job.
     #[arg(short, long, value_name = "N", overrides_with = "jobs", hide_short_help = true)]
     pub(crate) jobs: Option<NonZeroUsize>,
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "KIND", value_delimiter = ',')]
@@ -168,26 +170,34 @@ pub(crate) struct DrillArgs {
     ///
     /// The service must work again within 15s (--max-gap) of losing a member. If it loses all members, it must stay up,
     /// and work again within that limit after the heal. --kinds describes the rounds. COMMAND must work a second time,
-    /// because drill restarts a service that a round has left broken.
+    /// because drill restarts the service for the start rounds, and after a round that has left it broken.
     #[arg(long, value_name = "URL", num_args = 0..=1, value_parser = etcd_url, help_heading = ETCD)]
     #[arg(conflicts_with_all = ["peers", "delay", "with", "connects_to"])]
     #[expect(clippy::option_option, reason = "that is how clap declares an optional value")]
     pub(crate) etcd: Option<Option<String>>,
     /// Shell command that runs once before the service starts, e.g. to create keys.
+    ///
+    /// It runs on the healthy cluster, once per job, with the same variables and user as the checks. drill exits with 1
+    /// if it fails or exceeds --timeout. Background processes in its process group end with it. drill never revokes its
+    /// leases.
+    ///
+    /// Use it for the commands of a start script that need etcd, because start-alone runs that script without etcd.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
     #[arg(conflicts_with = "peers")]
     pub(crate) setup: Option<String>,
     /// Shell command that must succeed whenever etcd has a quorum.
     ///
     /// For example, check that the service never claims a lock that etcd has given away. Failures during an election or
-    /// a restart do not count.
+    /// a restart do not count. Once drill has stopped the service or ended its lease, they do not count until the
+    /// service works again.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
     #[arg(conflicts_with = "peers")]
     pub(crate) always: Option<String>,
     /// Shell command that must succeed once the service has lost all members.
     ///
-    /// For example, check that a primary has stopped taking writes. It must succeed in all-refused and all-silent, from
-    /// the limit (15s, or --max-gap) until the heal. The service's lease should therefore be shorter than the limit.
+    /// For example, check that a primary has stopped taking writes. It must succeed in all-refused, all-silent and
+    /// long-outage, from the limit (15s, or --max-gap) until the heal. The service's lease should therefore be shorter
+    /// than the limit.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
     #[arg(conflicts_with = "peers")]
     pub(crate) when_alone: Option<String>,
@@ -221,7 +231,7 @@ pub(crate) struct DrillArgs {
     ///
     /// Otherwise, successes under a fault need data from another server, or the round is UNTESTED.
     ///
-    /// With --etcd, this also accepts missing watches and missing keys with a lease.
+    /// With --etcd, this also accepts missing watches, watches that get no events, and missing keys with a lease.
     #[arg(long, help_heading = CLIENT, hide_short_help = true)]
     pub(crate) allow_offline: bool,
     /// Judge the client by its lines or by its exit code, instead of detecting its type.
@@ -232,7 +242,7 @@ pub(crate) struct DrillArgs {
     /// Time without an error or a stall that counts as working [default: 1s].
     ///
     /// Applies before each fault and to the recovery. It is not part of the measured times. With --etcd, the default is
-    /// 2s, and the last round adds the limit (--max-gap) to it.
+    /// 2s, and drill adds the limit (--max-gap) to it before each start round and after the last round.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     #[arg(help_heading = CLIENT, hide_short_help = true)]
     pub(crate) settle: Option<Duration>,

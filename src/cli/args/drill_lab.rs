@@ -19,15 +19,21 @@ pub(crate) struct DrillLabArgs {
     /// Require TLS and a client certificate.
     ///
     /// Each member's certificate is valid only for that member. The service and the checks get `ETCDCTL_CACERT`,
-    /// `ETCDCTL_CERT` and `ETCDCTL_KEY`, and https:// URLs in `ETCDCTL_ENDPOINTS`.
+    /// `ETCDCTL_CERT` and `ETCDCTL_KEY`, and https:// URLs in `ETCDCTL_ENDPOINTS`. `ETCD_ENDPOINTS` has no scheme.
+    ///
+    /// The keys are made for this drill, and local users can read them.
     #[arg(long, requires = "etcd", help_heading = LAB, hide_short_help = true)]
     etcd_tls: bool,
-    /// Require a login, whose token is lost in all-restart.
+    /// Require a user name and password.
     ///
-    /// The service and the checks get `ETCDCTL_USER` and `ETCDCTL_PASSWORD`.
+    /// The service and the checks get `ETCDCTL_USER` and `ETCDCTL_PASSWORD`. The members lose their tokens in
+    /// all-restart, so the service must log in again.
     #[arg(long, requires = "etcd", help_heading = LAB, hide_short_help = true)]
     etcd_auth: bool,
     /// Give the service host names, each with an IPv4 and an IPv6 address.
+    ///
+    /// The endpoints are then etcd1:2379 and so on. A client that tries each address in turn can take longer to give up
+    /// on a member.
     #[arg(long, requires = "etcd", help_heading = LAB, hide_short_help = true)]
     etcd_host_names: bool,
     /// Pass this flag to every etcd member, e.g. --etcd-flag=--enable-v2.

@@ -89,7 +89,10 @@ impl Outcome {
             Self::WatchesMissing(Some(shortage)) => missing(*shortage, "watches")
                 .hint("open every watch again after an error, and make --request test each watch and each worker"),
             Self::NoEvents => summary("its watches got no events")
-                .reason("etcd sent no event to any watch after the heal, and --request did not notice (--allow-offline accepts that)")
+                .reason(
+                    "etcd sent no event to any watch after the heal, and --request did not notice (--allow-offline \
+                     accepts that)",
+                )
                 .hint(WRITE_AND_WAIT),
             Self::KeysMissing(shortage) => missing(*shortage, "keys with a lease")
                 .hint("when a lease has expired, get a new one and write its keys again; make --request test them"),
@@ -159,7 +162,7 @@ impl fmt::Display for Note {
                 write!(f, "drill did not end the leases with a TTL above 60s: {}", names.join(", "))
             }
             Self::V2KeysKept => {
-                f.write_str("drill does not end the TTL of v2 keys; to let them expire, increase --down")
+                f.write_str("drill does not expire v2 keys; to let them expire, set --down above their TTL")
             }
             Self::CatchingUpUnproven => write!(f, "nothing shows that the watches have caught up; {WRITE_AND_WAIT}"),
         }
@@ -290,17 +293,20 @@ fn cause_hint(cause: &Cause) -> String {
              tries a member again"
         }
         Cause::GracefulStop => {
-            "a member that shuts down ends its streams in an orderly way; reconnect as after any other error"
+            "a member that shuts down closes its streams gracefully; reconnect when a stream ends, as after an error"
         }
         Cause::Compacted => {
-            "when etcd cancels a watch because its revision is compacted, read all keys again and drop the deleted ones; replace a lease that has ended"
+            "when etcd cancels a watch because its revision is compacted, read all keys again and drop the deleted \
+             ones; if a lease has expired, get a new one"
         }
         Cause::Restored => {
-            "a watch waits for a revision that the restored cluster has not reached; restore with `etcdutl snapshot restore --bump-revision 1000000000 --mark-compacted`, or restart the service after a restore"
+            "a watch waits for a revision that the restored cluster has not reached; restore with `etcdutl snapshot \
+             restore --bump-revision 1000000000 --mark-compacted`, or restart the service after a restore"
         }
         Cause::NeedsFirstMember => "give the first connection a timeout, and then try the other members",
         Cause::NeedsEtcdToStart => {
-            "retry the first connection and the first read until they succeed, or exit so that a supervisor restarts the service"
+            "retry the first connection and the first read until they succeed, or exit so that a supervisor restarts \
+             the service"
         }
         Cause::Pinned => "give the service all members, and make it switch to another one after an error",
         Cause::Slow => "shorten the service's timeouts and its backoff",

@@ -63,6 +63,22 @@ fn each_defect_of_the_example_agent_fails_its_rounds_and_no_others() {
 }
 
 #[test]
+fn each_round_of_the_private_lab_finds_a_defect_that_no_other_default_round_finds() {
+    replay("brief-stops-with-member", "rolling-restart:gap");
+    replay("brief-exits-without-leader", "majority-down:exited");
+    replay("brief-ignores-compaction", "long-outage:not-recovered");
+    replay("brief-misses-deletes", "long-outage:not-recovered restore:not-recovered");
+    replay("brief-ignores-restore", "restore:not-recovered");
+    replay("brief-waits-for-first-member", "start-member-down:gap");
+    replay("brief-skips-first-read", "start-alone:not-recovered");
+}
+
+#[test]
+fn a_flood_of_reconnects_gets_only_a_note() {
+    replay("Floods", "");
+}
+
+#[test]
 fn a_return_to_the_failed_member_without_a_timeout_fails() {
     replay("ReturnsWithoutTimeout", "hung-process:gap dead-host:gap");
     replay("ReturnsInBackground", "hung-process:stuck dead-host:endless-connect");

@@ -9,6 +9,9 @@ use std::time::Duration;
 use super::Recording;
 use crate::drill::spec::{Complication, Demand};
 
+/// Enough time for a request to write its key.
+pub(in crate::drill) const WRITE_TIME: Duration = Duration::from_secs(1);
+
 /// Whether a watch must have had an event by now. After a compaction, a watch that was quiet before may stay quiet.
 pub(super) fn lacks_events(round: &Recording) -> bool {
     let needs_events = match round.complication {
@@ -30,7 +33,7 @@ pub(super) fn is_unproven(round: &Recording) -> bool {
     let healed = round.fault.ended();
     let trace = &round.seen.trace;
     let has_waiting_request_succeeded = trace.operations().iter().any(|request| {
-        let has_waited = request.start + round.pace.period < healed && request.end > Some(healed);
+        let has_waited = request.start + WRITE_TIME < healed && request.end > Some(healed);
         has_waited && trace.successes().any(|at| Some(at) == request.end)
     });
     was_cut_off && round.before.counts.watches > 0 && !has_waiting_request_succeeded

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub(in crate::drill) use self::catch_up::WRITE_TIME;
 pub(in crate::drill) use self::counts::{Census, Counts, MAX_TTL, are_leases_renewed};
 pub(in crate::drill) use self::grace::Grace;
 use super::activity::{Connection, TimedExchange};

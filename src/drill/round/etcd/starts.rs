@@ -5,14 +5,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::{Executed, Stop, Turn};
-use crate::drill::judge::etcd::Grace;
+use crate::drill::judge::etcd::{Grace, WRITE_TIME};
 use crate::drill::judge::{Assume, Pace};
 use crate::record::outcome::Outcome;
 
 /// A service that chooses one of three members at random misses the victim this often in 0.03% of the rounds.
 const MAX_STARTS: usize = 20;
-/// Enough time for a request to write its key.
-pub(super) const WRITE_TIME: Duration = Duration::from_secs(1);
 
 pub(super) struct UsualStart {
     pub(super) time: Duration,

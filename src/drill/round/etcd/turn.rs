@@ -4,11 +4,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use super::starts::WRITE_TIME;
 use super::usage::connected;
 use super::{Executed, Stop, Turn, is_harmless_miss};
 use crate::drill::judge::FaultHistory;
-use crate::drill::judge::etcd::{BeforeFailure, Observations, Recording};
+use crate::drill::judge::etcd::{BeforeFailure, Observations, Recording, WRITE_TIME};
 use crate::drill::spec::{Demand, DrillKind, Effect, Step, Victims};
 use crate::record::{RoundReport, RoundResult};
 

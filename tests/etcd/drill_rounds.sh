@@ -92,3 +92,27 @@ test_nothing_compacts_revokes_or_restores_on_the_users_own_cluster() {
   [ "$(etcdctl get old --rev 2 --print-value-only)" = first ]
   [ "$(etcdctl get old --print-value-only)" = second ]
 }
+
+# tier: slow
+test_a_mirror_that_keeps_deleted_keys_after_a_restart_is_not_skipped() {
+  sed -i 's|curl -s 127.0.0.1:8000/config|etcdctl get --prefix copy/ --print-value-only|' works.sh
+  drill 3 --etcd --down 6s --timeout 15s --kinds start-alone "${agent[@]}" -- \
+    etcdctl make-mirror --prefix config/ --dest-prefix copy/ 10.77.0.11:2379
+  holds '.rounds[1].code == "broken-after-restart"'
+}
+
+# The service only refreshes its key. It also keeps asking for the first event.
+# tier: slow
+test_a_long_outage_ends_v2_keys_and_clears_their_history() {
+  cat >service <<'END'
+key=10.77.0.11:2379/v2/keys/service/my%20name
+curl -sS -X PUT "$key?ttl=20"
+while sleep 0.5; do
+  curl -sS -X PUT "$key?ttl=20&refresh=true&prevExist=true"
+  curl -sS "$key?wait=true&waitIndex=1"
+done
+END
+  drill 3 --etcd --etcd-flag=--enable-v2 --down 5s --kinds long-outage --request true --out record -- sh service
+  holds '.rounds[1].code == "keys-missing"'
+  grep -q 'outdated and cleared' record/output/2.txt
+}

@@ -265,12 +265,6 @@ impl<'a> Client<'a> {
         self.request("/v3/maintenance/transfer-leadership", &json!({ "targetID": successor.to_string() })).map(drop)
     }
 
-    /// Adds a key that expires after a second to this directory of the v2 API.
-    pub(crate) fn add_v2_key(&self, directory: &str) -> Result<(), QueryError> {
-        let response = post(self.endpoint, &format!("/v2/keys/{directory}?ttl=1"), "", None)?;
-        if response.status == 201 { Ok(()) } else { Err(QueryError::Unexpected(response.summary())) }
-    }
-
     pub(crate) fn request(&mut self, path: &str, body: &Value) -> Result<Value, QueryError> {
         parse(&self.call(path, &body.to_string())?)
     }

@@ -73,6 +73,10 @@ pub(super) fn post(endpoint: &Endpoint, path: &str, body: &str, token: Option<&s
     send(endpoint, request, path, body)
 }
 
+pub(super) fn delete(endpoint: &Endpoint, path: &str) -> Result<Response, QueryError> {
+    send(endpoint, Request::builder().method("DELETE"), path, ())
+}
+
 /// Gets `url` over an open connection, without a timeout or redirects. Returns the status and the start of the body,
 /// once the whole body has arrived.
 pub(crate) fn get_over(connection: TcpStream, url: &Uri) -> anyhow::Result<(u16, String)> {

@@ -21,6 +21,7 @@ mod zookeeper;
 
 pub(super) mod etcd;
 pub(super) mod etcd_usage;
+pub(super) mod etcd_v2;
 
 pub(crate) use answer::{Answer, Live, Quorum, Replication, Standby};
 pub(crate) use driver::Question;

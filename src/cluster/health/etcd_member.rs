@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::Observer;
 use crate::cluster::check::etcd::Client;
 use crate::cluster::check::etcd_usage::{Lease, Watches, count_watches, list_leases};
+use crate::cluster::check::etcd_v2::{self, ExpiringKey};
 use crate::cluster::check::{Endpoint, Evidence, QueryError, first_to_accept};
 use crate::cluster::{Cluster, Node};
 
@@ -35,8 +36,16 @@ impl EtcdMember<'_> {
         self.query(list_leases)
     }
 
-    pub(crate) fn add_v2_key(&self, directory: &str) -> Result<()> {
-        self.query(|endpoint| Client::new(endpoint).add_v2_key(directory))
+    pub(crate) fn expiring_v2_keys(&self) -> Result<Vec<ExpiringKey>> {
+        self.query(etcd_v2::list_expiring_keys)
+    }
+
+    pub(crate) fn delete_v2_key(&self, path: &str) -> Result<()> {
+        self.query(|endpoint| etcd_v2::delete_key(endpoint, path))
+    }
+
+    pub(crate) fn overflow_v2_history(&self) -> Result<()> {
+        self.query(etcd_v2::overflow_history)
     }
 
     /// This member must be the leader.

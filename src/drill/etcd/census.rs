@@ -2,10 +2,14 @@
 //! sockets cannot show whether it has one.
 
 use std::sync::Mutex;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+
+use anyhow::Result;
 
 use super::{Etcd, HealthLog};
 use crate::cleanup::cancel::CancelToken;
+use crate::cluster::Lease;
 use crate::drill::judge::etcd::{Census, Counts};
 use crate::linux::thread::{at_once, lock};
 
@@ -28,18 +32,31 @@ pub(in crate::drill) fn take_censuses(etcd: &Etcd, health: &HealthLog, log: &Cen
         if etcd.is_private()
             && let Some(leader) = health.leader()
         {
-            census.leases = etcd.member(&leader).and_then(|member| member.leases()).ok();
+            census.leases = read_leases(etcd, &leader).ok();
         }
         let replies = at_once(names.iter().map(|name| || etcd.member(name)?.watches()).collect());
         for (name, reply) in names.iter().zip(replies) {
             census.watches.insert(name.clone(), reply.ok());
         }
+        etcd.has_v2_client.fetch_or(census.has_v2_client(), Ordering::Relaxed);
 
         // Waiting for a failed member costs nothing.
         let work = if census.has_all_members() { start.elapsed() } else { Duration::ZERO };
         pause = (work * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE);
         lock(&log.0).push((start, census));
     }
+}
+
+/// A v2 key with a TTL counts as a lease that has just been renewed, because etcd reports only its remaining time.
+fn read_leases(etcd: &Etcd, leader: &str) -> Result<Vec<Lease>> {
+    let leader = etcd.member(leader)?;
+    let mut leases = leader.leases()?;
+    if etcd.has_v2_client() {
+        for key in leader.expiring_v2_keys()? {
+            leases.push(Lease { keys: 1, ttl: key.time_left, age: Duration::ZERO });
+        }
+    }
+    Ok(leases)
 }
 
 impl CensusLog {

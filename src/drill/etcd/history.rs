@@ -1,23 +1,26 @@
 //! Revokes leases, compacts and restores. Each destroys data, so a [`History`] exists only for the private lab.
 
+use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use super::{ETCDCTL_ENDPOINTS, Etcd};
+use crate::cluster::EtcdMember;
 use crate::lab::Backup;
 
 /// `playdead`, in base64. Writing it advances the revision.
 const FILLER_KEY: &str = "cGxheWRlYWQ=";
-/// The underscore hides it from listings and watches.
-const V2_FILLER_DIRECTORY: &str = "_playdead";
-/// The number of events that the v2 API keeps.
-const V2_HISTORY: usize = 1000;
 /// The writes after a restore must not bring the revision back to one that the service has seen.
 const LOST_REVISIONS: usize = 500;
 
-pub(in crate::drill) type LeaseId = i64;
+#[derive(PartialEq, Eq)]
+pub(in crate::drill) enum LeaseId {
+    V3(i64),
+    /// The path of a key with a TTL.
+    V2(String),
+}
 
 pub(in crate::drill) struct GrantedLease {
     pub(in crate::drill) id: LeaseId,
@@ -42,18 +45,27 @@ impl<'a> History<'a> {
         for entry in list["leases"].as_array().into_iter().flatten() {
             leases.extend(self.lease(number(&entry["ID"]).context("a lease has no ID")?)?);
         }
+        if self.etcd.has_v2_client() {
+            for key in self.on_any_member(|member| member.expiring_v2_keys())? {
+                leases.push(GrantedLease { id: LeaseId::V2(key.path), ttl: key.time_left, has_keys: true });
+            }
+        }
         Ok(leases)
     }
 
     /// `None` if the lease has ended.
-    fn lease(&self, id: LeaseId) -> Result<Option<GrantedLease>> {
+    fn lease(&self, id: i64) -> Result<Option<GrantedLease>> {
         let reply = self.request("/v3/lease/timetolive", &json!({ "ID": id.to_string(), "keys": true }))?;
         let Some(seconds) = number(&reply["grantedTTL"]) else { return Ok(None) };
         let ttl = Duration::from_secs(seconds.unsigned_abs());
-        Ok(Some(GrantedLease { id, ttl, has_keys: reply["keys"].is_array() }))
+        Ok(Some(GrantedLease { id: LeaseId::V3(id), ttl, has_keys: reply["keys"].is_array() }))
     }
 
-    pub(in crate::drill) fn revoke(&self, id: LeaseId) -> Result<()> {
+    pub(in crate::drill) fn revoke(&self, id: &LeaseId) -> Result<()> {
+        let id = match id {
+            LeaseId::V3(id) => *id,
+            LeaseId::V2(path) => return self.on_any_member(|member| member.delete_v2_key(path)),
+        };
         match self.request("/v3/lease/revoke", &json!({ "ID": id.to_string() })) {
             Err(error) if self.lease(id)?.is_some() => Err(error.context("cannot revoke a lease")),
             _ => Ok(()),
@@ -62,21 +74,15 @@ impl<'a> History<'a> {
 
     /// A watch can still start at the compacted revision, so this must be later than the service's next one.
     pub(in crate::drill) fn compact(&self) -> Result<()> {
+        if self.etcd.has_v2_client() {
+            self.on_any_member(|member| member.overflow_v2_history()).context("cannot write to the v2 API")?;
+        }
         let revision = self.advance(2)?;
         match self.request("/v3/kv/compaction", &json!({ "revision": revision })) {
             // An attempt that has timed out may have succeeded.
             Err(error) if !error.to_string().contains("has been compacted") => Err(error.context("cannot compact")),
             _ => Ok(()),
         }
-    }
-
-    /// The v2 API has no compaction, but keeps only its latest events.
-    pub(in crate::drill) fn overflow_v2_history(&self) -> Result<()> {
-        let member = self.etcd.member(&self.etcd.names()[0])?;
-        for _ in 0..=V2_HISTORY {
-            member.add_v2_key(V2_FILLER_DIRECTORY).context("cannot write to the v2 API")?;
-        }
-        Ok(())
     }
 
     /// A restarted member replays its WAL from the last write on, which brings back the tokens of all later logins. In
@@ -106,16 +112,29 @@ impl<'a> History<'a> {
         Ok(self.request("/v3/kv/deleterange", &key)?["header"]["revision"].take())
     }
 
-    /// Tries each member, because a request can time out on a busy machine.
     fn request(&self, path: &str, body: &Value) -> Result<Value> {
+        self.on_any_member(|member| member.post(path, body))
+    }
+
+    /// Tries each member, because a request can time out on a busy machine.
+    fn on_any_member<T>(&self, send: impl Fn(EtcdMember) -> Result<T>) -> Result<T> {
         let mut last_error = None;
         for name in self.etcd.names() {
-            match self.etcd.member(&name)?.post(path, body) {
+            match send(self.etcd.member(&name)?) {
                 Ok(reply) => return Ok(reply),
                 Err(error) => last_error = Some(error),
             }
         }
         Err(last_error.context("the lab has no members")?)
+    }
+}
+
+impl fmt::Display for LeaseId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::V3(id) => write!(f, "{id:016x}"),
+            Self::V2(path) => f.write_str(path),
+        }
     }
 }
 

@@ -10,6 +10,7 @@ mod lab;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -45,6 +46,8 @@ pub(crate) struct Etcd {
     /// Where health checks come from. Without one, each member is checked in its own namespace.
     observer: Option<Observer>,
     lab: Option<PrivateLab>,
+    /// Set by the census. Until then drill sends no v2 request, which would count as that of a client.
+    has_v2_client: AtomicBool,
 }
 
 struct Member {
@@ -62,7 +65,13 @@ impl Etcd {
         let lab = PrivateLab::start(conditions)?;
         let cluster = Arc::new(Cluster::new(lab.nodes()?, OtherNames::Rejected));
         let members = members_of(cluster.members().cloned())?;
-        let etcd = Self { members, checked: Arc::clone(&cluster), observer: None, lab: Some(lab) };
+        let etcd = Self {
+            members,
+            checked: Arc::clone(&cluster),
+            observer: None,
+            lab: Some(lab),
+            has_v2_client: false.into(),
+        };
         if conditions.has_auth {
             let first = EtcdMember { timeout: AUTH_SETUP_TIMEOUT, ..etcd.member(&etcd.names()[0])? };
             auth::enable(&first).context("cannot enable authentication in the lab")?;
@@ -87,7 +96,13 @@ impl Etcd {
         }
 
         if nodes.iter().all(Node::is_local) {
-            return Ok(Self { members: members_of(nodes)?, checked: Arc::clone(cluster), observer: None, lab: None });
+            return Ok(Self {
+                members: members_of(nodes)?,
+                checked: Arc::clone(cluster),
+                observer: None,
+                lab: None,
+                has_v2_client: false.into(),
+            });
         }
         Self::seen_from(observer, nodes)
     }
@@ -102,7 +117,13 @@ impl Etcd {
     fn seen_from(observer: NetnsTarget, nodes: Vec<Node>) -> Result<Self> {
         let unlocated = nodes.iter().map(|node| Node { location: None, pod: None, ..node.clone() });
         let checked = Arc::new(Cluster::new(unlocated.collect(), OtherNames::Rejected));
-        Ok(Self { members: members_of(nodes)?, checked, observer: Some(Observer::Namespace(observer)), lab: None })
+        Ok(Self {
+            members: members_of(nodes)?,
+            checked,
+            observer: Some(Observer::Namespace(observer)),
+            lab: None,
+            has_v2_client: false.into(),
+        })
     }
 
     /// Known only for a private lab.
@@ -202,6 +223,10 @@ impl Etcd {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn has_v2_client(&self) -> bool {
+        self.has_v2_client.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_lab_with_auth(&self) -> bool {

@@ -102,6 +102,8 @@ pub(crate) enum Outcome {
         error: String,
         is_skipped: bool,
     },
+    /// The same for a service that runs and watches etcd again, so that its start script is not to blame.
+    BrokenAfterRestart(String),
     /// An earlier round has ended with `ServiceDown`.
     NotRun,
 }
@@ -196,8 +198,9 @@ pub(crate) enum Note {
         per_second: u64,
     },
     /// The ID and the TTL of each lease that drill has not ended.
-    LongLeases(Vec<(i64, Duration)>),
-    V2KeysKept,
+    LongLeases(Vec<(String, Duration)>),
+    HiddenV2Keys,
+    TokenRejected,
     CatchingUpUnproven,
 }
 
@@ -258,6 +261,7 @@ impl Outcome {
             Self::Unsteady { .. } => (Untested, "unsteady"),
             Self::EtcdUnused { .. } => (Untested, "etcd-unused"),
             Self::ServiceDown { .. } => (Untested, "service-down"),
+            Self::BrokenAfterRestart(_) => (Untested, "broken-after-restart"),
             Self::NotRun => (Untested, "not-run"),
         }
     }

@@ -133,6 +133,9 @@ impl Outcome {
                 .reason(format!("the service has not worked since {since}: {error}"))
                 .hint("restart the service, and select the remaining rounds with --kinds"),
             Self::StartsOnlyOnce { error, is_skipped } => starts_only_once(error, *is_skipped),
+            Self::BrokenAfterRestart(error) => summary("broken after a restart")
+                .reason(format!("after a restart without a fault, the service watched etcd but did not work: {error}"))
+                .hint("at each start, read all keys, and drop those that were deleted while the service was down"),
             Self::NotRun => summary("not run").reason("drill stopped early, because the service is down"),
         }
     }
@@ -155,14 +158,15 @@ impl fmt::Display for Note {
             }
             Self::LongLeases(leases) => {
                 let mut names: Vec<_> =
-                    leases.iter().take(MAX_LEASES).map(|(id, ttl)| format!("{id:016x} (TTL {ttl:?})")).collect();
+                    leases.iter().take(MAX_LEASES).map(|(id, ttl)| format!("{id} (TTL {ttl:?})")).collect();
                 if leases.len() > MAX_LEASES {
                     names.push(format!("and {} more", leases.len() - MAX_LEASES));
                 }
                 write!(f, "drill did not end the leases with a TTL above 60s: {}", names.join(", "))
             }
-            Self::V2KeysKept => {
-                f.write_str("drill does not expire v2 keys; to let them expire, set --down above their TTL")
+            Self::TokenRejected => f.write_str("etcd rejected the service's token; log in again after that error"),
+            Self::HiddenV2Keys => {
+                f.write_str("drill cannot count or expire v2 keys whose path has a name that starts with _")
             }
             Self::CatchingUpUnproven => write!(f, "nothing shows that the watches have caught up; {WRITE_AND_WAIT}"),
         }

@@ -74,6 +74,15 @@ fn each_round_of_the_private_lab_finds_a_defect_that_no_other_default_round_find
 }
 
 #[test]
+fn a_wrong_server_name_fails_every_failover_and_a_lost_token_every_restart() {
+    replay(
+        "brief-expects-first-name",
+        "dead-process:gap hung-process:gap dead-host:gap no-quorum:gap start-member-down:gap",
+    );
+    replay("brief-never-logs-in-again", "all-restart:not-recovered rolling-restart:gap restore:not-recovered");
+}
+
+#[test]
 fn a_flood_of_reconnects_gets_only_a_note() {
     replay("Floods", "");
 }

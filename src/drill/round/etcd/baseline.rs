@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 
 use super::{MAX_ATTEMPTS, State};
 use crate::drill::client::{Check, Client, Messages, Overlap};
@@ -72,10 +72,22 @@ impl State<'_> {
         let report = self.observe(&mut execution);
         let trace = execution.client.log().trace.clone();
         execution.record(&trace);
-        if execution.context.record.is_saved() || execution.context.cancel.is_cancelled() {
-            return report;
+        let mut text = match report {
+            Err(error) if !execution.context.cancel.is_cancelled() && !error::is_of::<error::Missing>(&error) => {
+                format!("{error:#}")
+            }
+            report => return report,
+        };
+
+        if let Some(line) = execution.client.log().last_messages().pop()
+            && !text.contains(&line)
+        {
+            text = format!("{text}; the service's last line: {line}");
         }
-        report.map_err(|error| anyhow!("{error:#}; --out DIR saves all output"))
+        if !execution.context.record.is_saved() {
+            text.push_str("; --out DIR saves all output");
+        }
+        bail!(text)
     }
 
     fn set_up(&mut self, execution: &mut Execution) -> Result<()> {
@@ -84,7 +96,7 @@ impl State<'_> {
         execution.phase("running --setup");
         execution.client.set_up(command, drill.limits.timeout, execution.context.cancel)?;
         if let Ok(history) = History::of(self.etcd) {
-            self.setup_leases = history.leases()?.iter().map(|lease| lease.id).collect();
+            self.setup_leases = history.leases()?.into_iter().map(|lease| lease.id).collect();
         }
         execution.client.start_new_log().map(drop)
     }

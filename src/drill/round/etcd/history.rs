@@ -29,7 +29,7 @@ impl<'b> Turn<'_, 'b> {
     }
 
     fn revoke(&mut self, leases: &[GrantedLease]) -> Result<(), Stop> {
-        self.with_history(|history| leases.iter().try_for_each(|lease| history.revoke(lease.id)))
+        self.with_history(|history| leases.iter().try_for_each(|lease| history.revoke(&lease.id)))
     }
 
     pub(super) fn revoke_all_leases(&mut self) -> Result<(), Stop> {
@@ -38,16 +38,17 @@ impl<'b> Turn<'_, 'b> {
     }
 
     pub(super) fn remember_leases(&mut self) -> Result<(), Stop> {
-        self.state.leases_at_outage = self.list_leases()?.iter().map(|lease| lease.id).collect();
+        self.state.leases_at_outage = self.list_leases()?;
         Ok(())
     }
 
     pub(super) fn end_leases(&mut self) -> Result<Executed, Stop> {
         let at = self.execution.client.now();
-        let mut leases = self.list_leases()?;
-        leases.retain(|lease| self.state.leases_at_outage.contains(&lease.id));
+        let living = self.list_leases()?;
+        let mut leases = std::mem::take(&mut self.state.leases_at_outage);
+        leases.retain(|lease| living.iter().any(|other| other.id == lease.id));
         let kept: Vec<_> =
-            leases.extract_if(.., |lease| lease.ttl > MAX_TTL).map(|lease| (lease.id, lease.ttl)).collect();
+            leases.extract_if(.., |lease| lease.ttl > MAX_TTL).map(|lease| (lease.id.to_string(), lease.ttl)).collect();
         self.execution.client.may_exit = !leases.is_empty();
         self.revoke(&leases)?;
 
@@ -66,16 +67,12 @@ impl<'b> Turn<'_, 'b> {
     pub(super) fn compact(&mut self) -> Result<Option<Note>, Stop> {
         self.execution.phase("compacting etcd's history");
         self.with_history(History::compact)?;
-        if !self.uses_v2() {
-            return Ok(None);
-        }
-        self.with_history(History::overflow_v2_history)?;
-        Ok(Some(Note::V2KeysKept))
+        Ok(self.state.etcd.has_v2_client().then_some(Note::HiddenV2Keys))
     }
 
     /// Saves a snapshot, then waits for a request whose write the restore will lose.
     pub(super) fn save_snapshot(&mut self) -> Result<(), Stop> {
-        if self.uses_v2() {
+        if self.state.etcd.has_v2_client() {
             return Err(Outcome::Unavailable("a snapshot does not contain the keys of the v2 API".into()).into());
         }
         self.execution.phase("saving a snapshot");
@@ -91,10 +88,5 @@ impl<'b> Turn<'_, 'b> {
         self.execution.phase("restoring the snapshot");
         let backup = History::of(self.state.etcd)?.backup()?;
         self.execution.while_polling(|| backup.restore())
-    }
-
-    fn uses_v2(&self) -> bool {
-        let start = self.execution.client.log().start;
-        self.state.census.since(start).iter().any(|(_, census)| census.has_v2_client())
     }
 }

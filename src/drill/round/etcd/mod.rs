@@ -25,7 +25,7 @@ use super::{Execution, Shared, record_report, server_ports};
 use crate::cluster::Aliases;
 use crate::drill::client::Client;
 use crate::drill::context::RoundContext;
-use crate::drill::etcd::{CensusLog, Etcd, HealthLog, LeaseId};
+use crate::drill::etcd::{CensusLog, Etcd, GrantedLease, HealthLog, LeaseId};
 use crate::drill::judge::Pace;
 use crate::drill::judge::etcd::{Counts, Grace};
 use crate::drill::spec::{Plan, Round, Victims};
@@ -54,7 +54,7 @@ struct State<'a> {
     /// The leases of `--setup`, which do not belong to the service.
     setup_leases: Vec<LeaseId>,
     /// The leases at the start of `long-outage`. A later one belongs to a request or a check.
-    leases_at_outage: Vec<LeaseId>,
+    leases_at_outage: Vec<GrantedLease>,
     /// Measured before the first start round.
     usual_start: Option<UsualStart>,
     usage: Usage,
@@ -214,7 +214,9 @@ impl Turn<'_, '_> {
         let has_not_recovered = report.packets.is_some() && report.recovery_ms.is_none();
         self.state.service = match details.outcome {
             Outcome::ServiceDown { .. } => Condition::Lost(Box::new(Outcome::NotRun)),
-            Outcome::StartsOnlyOnce { .. } => Condition::Lost(Box::new(details.outcome.clone())),
+            Outcome::StartsOnlyOnce { .. } | Outcome::BrokenAfterRestart(_) => {
+                Condition::Lost(Box::new(details.outcome.clone()))
+            }
             Outcome::NotStaged(_)
             | Outcome::NotConfirmed(_)
             | Outcome::WatchesMissing(_)
@@ -225,6 +227,9 @@ impl Turn<'_, '_> {
             _ => return Ok(report),
         };
         details.last_messages = self.execution.client.log().last_messages();
+        if details.last_messages.iter().any(|message| message.contains("invalid auth token")) {
+            details.notes.push(Note::TokenRejected);
+        }
         Ok(report)
     }
 

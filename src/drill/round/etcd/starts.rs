@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::{Executed, Stop, Turn};
-use crate::drill::judge::etcd::{Grace, WRITE_TIME};
+use crate::drill::judge::etcd::Grace;
 use crate::drill::judge::{Assume, Pace};
 use crate::record::outcome::Outcome;
 
@@ -15,8 +15,6 @@ const MAX_STARTS: usize = 20;
 pub(super) struct UsualStart {
     pub(super) time: Duration,
     pub(super) first_contact: String,
-    /// Whether the service has answered a request from before its start. One that only follows new events does not.
-    pub(super) serves_earlier_requests: bool,
 }
 
 impl Turn<'_, '_> {
@@ -28,29 +26,27 @@ impl Turn<'_, '_> {
     pub(super) fn measure_start(&mut self, working_since: Duration) -> Result<Duration, Stop> {
         let etcd = self.state.etcd;
         let limits = self.execution.drill.limits;
-        let request_limit = limits.notice.unwrap_or_default();
         self.expected_counts()?;
         self.require_no_late_damage(working_since)?;
 
         self.execution.phase("restarting the service without a fault");
         self.stop_service()?;
-        self.spare_requests_for(limits.timeout);
         if self.is_old_run_alive()? {
             return Err(self.starts_only_once("a process of the first run still uses etcd".into()));
         }
 
-        // The pending request gets its usual time once the service has reached etcd.
+        // A request from before the start may wait in vain.
+        self.execution.client.abandon_requests();
         let started = self.execution.client.now();
         self.execution.client.start_again();
-        self.execution.wait(|log, now| {
-            log.sockets.has_peer_answered() || log.last_exit.is_some() || now > started + limits.timeout
-        })?;
-        let request_deadline = self.execution.client.now() + request_limit;
-        self.spare_requests_for(request_limit);
-        let Some(since) = self.wait_for_new_run(limits.timeout + request_limit)? else {
-            return Err(self.starts_only_once(self.last_error()));
+        let Some(since) = self.wait_for_new_run(limits.timeout)? else {
+            let error = self.last_error();
+            let is_watching = etcd.is_private() && etcd.names().iter().any(|member| self.state.has_watch_on(member));
+            if is_watching && !self.execution.client.has_exited_for_good() {
+                return Err(Outcome::BrokenAfterRestart(error).into());
+            }
+            return Err(self.starts_only_once(error));
         };
-        self.spare_requests_for(Duration::ZERO);
         self.state.forgive_always(self.execution.client);
 
         let log = self.execution.client.log();
@@ -60,16 +56,12 @@ impl Turn<'_, '_> {
         self.state.usual_start = Some(UsualStart {
             time: Duration::from_secs(since.saturating_sub(started).as_secs() + 1),
             first_contact: first_contact.context("the cluster has no members")?,
-            serves_earlier_requests: since < request_deadline,
         });
         Ok(since)
     }
 
-    /// Observes the stopped service for long enough that a request writes its key.
     fn is_old_run_alive(&mut self) -> Result<bool> {
-        let client = &self.execution.client;
-        let interval = client.requests.as_ref().map(|requests| requests.every).unwrap_or_default();
-        let end = client.now() + interval + WRITE_TIME;
+        let end = self.execution.client.now() + self.state.pace.stall();
         self.execution.wait(|_, now| now > end)?;
         Ok(self.execution.client.log().sockets.has_peer_answered())
     }

@@ -183,12 +183,7 @@ impl Turn<'_, '_> {
 
     fn await_recovery(&mut self, round: &mut Recording) -> Result<()> {
         self.execution.phase("healed; waiting for recovery");
-        let must_catch_up = !self.plan.starts_service() || self.usual_start()?.serves_earlier_requests;
-        self.spare_requests_for(if must_catch_up {
-            round.limits.for_recovery() + JUDGE_INTERVAL * 2
-        } else {
-            Duration::ZERO
-        });
+        self.spare_requests_for(round.limits.for_recovery() + JUDGE_INTERVAL * 2);
 
         let unchecked_failure = round.seen.awaited_check;
         self.observe_until_decided(round)?;

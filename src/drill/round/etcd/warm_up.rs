@@ -250,7 +250,7 @@ impl Turn<'_, '_> {
 
 impl State<'_> {
     /// A member may still count a watch that has left it, because the fault has dropped the close.
-    fn has_watch_on(&self, member: &str) -> bool {
+    pub(super) fn has_watch_on(&self, member: &str) -> bool {
         let left = self.left.get(member).copied();
         let censuses = self.census.since(left.unwrap_or(self.disturbed));
         let readings: Vec<_> = censuses.iter().filter_map(|(_, census)| census.of(member)).collect();

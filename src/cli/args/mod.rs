@@ -304,7 +304,7 @@ Examples:
     ///
     /// Exits with 3 if a limit is exceeded, the client exits or does not recover, or a round is untested, e.g. because
     /// its fault matches no traffic. Exits with 1 if the client does not work without a fault.
-    Drill(DrillArgs),
+    Drill(Box<DrillArgs>),
     /// Run a scenario file.
     ///
     /// The whole scenario is validated before the first step. When the run ends, even by SIGKILL, its faults are

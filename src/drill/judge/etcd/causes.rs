@@ -48,13 +48,13 @@ pub(super) fn explain_disruption(case: Case, breach: Breach) -> Outcome {
 }
 
 pub(super) fn explain_lapse(case: Case, lapse: Lapse) -> Outcome {
-    let cause = match (case.round.complication, of_failed_recovery(case)) {
+    let guess = match (case.round.complication, of_failed_recovery(case)) {
         (Some(Complication::Restore), _) => Cause::Restored,
         (None, guess) | (_, guess @ Cause::Slow) => guess,
         (Some(Complication::Compaction), _) => Cause::Compacted,
         (Some(Complication::Start), _) => Cause::NeedsEtcdToStart,
     };
-    Outcome::NotRecovered { lapse, limit: case.round.limits.for_recovery(), cause }
+    Outcome::NotRecovered { lapse, limit: case.round.limits.for_recovery(), cause: guess }
 }
 
 fn of_failed_recovery(case: Case) -> Cause {

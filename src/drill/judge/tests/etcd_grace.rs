@@ -9,6 +9,8 @@ use crate::drill::judge::etcd::Grace;
 use crate::record::RoundResult::{Failed, Passed, Untested};
 use crate::record::outcome::Note;
 
+type MakeCase<'a> = &'a dyn Fn() -> Case;
+
 /// The grace period adds 3 s to the limit of 5 s.
 fn with_grace(kind: &str, from: u64, until: Option<u64>) -> Case {
     let grace = Grace { from: ms(from), until: until.map(ms), revoked_ttl: ms(3000), ..Grace::default() };
@@ -57,7 +59,7 @@ fn a_grace_period_lasts_until_the_service_has_everything_back_or_has_had_its_tim
     let works = || with_grace("long-outage", 11_900, None).ok(12_100..END);
     let lease_without_keys = || with(works(), |etcd| etcd.grace.as_mut().unwrap().earliest_end = ms(16_000));
     // Each row has whether `--always` holds, a time in the period, and a time after it.
-    let rows: &[(&str, &dyn Fn() -> Case, bool, u64, u64)] = &[
+    let rows: &[(_, MakeCase, _, _, _)] = &[
         ("works", &works, true, 12_500, 14_000),
         ("a key", &|| with_lease(works(), 3000, 9000..17_000), true, 17_000, 18_000),
         ("a lease without keys", &lease_without_keys, true, 15_900, 16_000),

@@ -97,7 +97,7 @@ test_nothing_compacts_revokes_or_restores_on_the_users_own_cluster() {
 test_a_mirror_that_keeps_deleted_keys_after_a_restart_is_not_skipped() {
   sed -i 's|curl -s 127.0.0.1:8000/config|etcdctl get --prefix copy/ --print-value-only|' works.sh
   drill 3 --etcd --down 6s --timeout 15s --kinds start-alone "${agent[@]}" -- \
-    etcdctl make-mirror --prefix config/ --dest-prefix copy/ 10.77.0.11:2379
+    sh -c 'sleep 2; exec etcdctl make-mirror --prefix config/ --dest-prefix copy/ 10.77.0.11:2379'
   holds '.rounds[1].code == "broken-after-restart"'
 }
 

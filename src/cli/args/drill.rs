@@ -183,7 +183,7 @@ pub(crate) struct DrillArgs {
     ///
     /// Use it for the commands of a start script that need etcd, because start-alone runs that script without etcd.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
-    #[arg(conflicts_with = "peers")]
+    #[arg(conflicts_with = "peers", hide_short_help = true)]
     pub(crate) setup: Option<String>,
     /// Shell command that must succeed whenever etcd has a quorum.
     ///

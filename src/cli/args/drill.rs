@@ -9,7 +9,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Args, ValueEnum};
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
-use super::drill_lab::DrillLabArgs;
+use super::drill_lab::{DrillLabArgs, ETCD};
 use super::list::{List, ListParser, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use crate::drill::{DrillKind, Judge, Pattern, Plan, Request};
@@ -20,7 +20,6 @@ use crate::fault::{
 };
 use crate::id::ProcessId;
 
-const ETCD: &str = "Loss of etcd";
 const CLIENT: &str = "Client";
 const FILTERS: &str = "Traffic filters";
 
@@ -175,7 +174,7 @@ pub(crate) struct DrillArgs {
     #[arg(conflicts_with_all = ["peers", "delay", "with", "connects_to"])]
     #[expect(clippy::option_option, reason = "that is how clap declares an optional value")]
     pub(crate) etcd: Option<Option<String>>,
-    /// Shell command that runs once before the service starts, e.g. to create keys.
+    /// Shell command to run once before the service, e.g. to create keys.
     ///
     /// It runs on the healthy cluster, once per job, with the same variables and user as the checks. drill exits with 1
     /// if it fails or exceeds --timeout. Background processes in its process group end with it. drill never revokes its
@@ -234,7 +233,7 @@ pub(crate) struct DrillArgs {
     /// With --etcd, this also accepts missing watches, watches that get no events, and missing keys with a lease.
     #[arg(long, help_heading = CLIENT, hide_short_help = true)]
     pub(crate) allow_offline: bool,
-    /// Judge the client by its lines or by its exit code, instead of detecting its type.
+    /// Override the detected client type.
     ///
     /// Use exit-code for a command that prints on stdout and runs for longer than --down.
     #[arg(long, value_enum, ignore_case = true, value_name = "BY", help_heading = CLIENT, hide_short_help = true)]
@@ -246,7 +245,7 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     #[arg(help_heading = CLIENT, hide_short_help = true)]
     pub(crate) settle: Option<Duration>,
-    /// How long to wait for the client to start working or to recover [default: 30s].
+    /// How long to wait for the client to work or to recover [default: 30s].
     ///
     /// The default is --down if that is longer. The wait for a recovery is never shorter than --recover-within.
     ///

@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::drill::LabConditions;
 
-const LAB: &str = "Private lab of --etcd";
+pub(super) const ETCD: &str = "Loss of etcd";
 
 // clap waives `requires = "etcd"` if a peer is given, because a peer conflicts with `--etcd`.
 #[derive(Debug, Clone, Args)]
@@ -14,32 +14,32 @@ const LAB: &str = "Private lab of --etcd";
 #[expect(clippy::struct_field_names, reason = "clap derives the options from these names")]
 pub(crate) struct DrillLabArgs {
     /// etcd executable for the private lab [default: etcd from sudo's PATH].
-    #[arg(long, value_name = "PATH", requires = "etcd", help_heading = LAB, hide_short_help = true)]
+    #[arg(long, value_name = "PATH", requires = "etcd", help_heading = ETCD, hide_short_help = true)]
     etcd_binary: Option<PathBuf>,
-    /// Require TLS and a client certificate.
+    /// Make the private lab require TLS and a client certificate.
     ///
     /// Each member's certificate is valid only for that member. The service and the checks get `ETCDCTL_CACERT`,
     /// `ETCDCTL_CERT` and `ETCDCTL_KEY`, and https:// URLs in `ETCDCTL_ENDPOINTS`. `ETCD_ENDPOINTS` has no scheme.
     ///
     /// The keys are made for this drill, and local users can read them.
-    #[arg(long, requires = "etcd", help_heading = LAB, hide_short_help = true)]
+    #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
     etcd_tls: bool,
-    /// Require a user name and password.
+    /// Make the private lab require a user name and password.
     ///
     /// The service and the checks get `ETCDCTL_USER` and `ETCDCTL_PASSWORD`. The members lose their tokens in
     /// all-restart, so the service must log in again.
-    #[arg(long, requires = "etcd", help_heading = LAB, hide_short_help = true)]
+    #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
     etcd_auth: bool,
     /// Give the service host names, each with an IPv4 and an IPv6 address.
     ///
     /// The endpoints are then etcd1:2379 and so on. A client that tries each address in turn can take longer to give up
     /// on a member.
-    #[arg(long, requires = "etcd", help_heading = LAB, hide_short_help = true)]
+    #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
     etcd_host_names: bool,
     /// Pass this flag to every etcd member, e.g. --etcd-flag=--enable-v2.
     ///
     /// Write the flag with its dashes, and join its value with `=`. Repeat the option for each flag.
-    #[arg(long, value_name = "FLAG", allow_hyphen_values = true, requires = "etcd", help_heading = LAB, hide_short_help = true)]
+    #[arg(long, value_name = "FLAG", allow_hyphen_values = true, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
     etcd_flag: Vec<String>,
 }
 

@@ -282,7 +282,7 @@ Examples:
     /// Test how a client copes with each kind of failure.
     ///
     /// drill runs COMMAND once without a fault, and then once per failure. Each round starts the client, waits until it
-    /// works, injects the fault, heals it after --down, and waits until the client works again.
+    /// works, injects the fault, heals it after --down, and waits until it works again.
     ///
     /// With --etcd, drill needs no PEER. It starts a private cluster, and tests a service against the loss of a member,
     /// of the quorum and of all members. Run that with sudo.
@@ -295,7 +295,7 @@ Examples:
     /// is judged by its replies to --request.
     ///
     /// drill also watches the client's sockets. A connection that is stuck beyond a limit fails the round, even while
-    /// other threads succeed. A failover counts only if the client receives data from another server.
+    /// other threads succeed. A failover counts only if another server sends the client data.
     ///
     /// The report shows the time from the injection to the first error, the longest gap between successes, and the
     /// time from the heal to the recovery.

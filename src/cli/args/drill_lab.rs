@@ -8,9 +8,9 @@ use crate::drill::LabConditions;
 
 pub(super) const ETCD: &str = "Loss of etcd";
 
-// clap waives `requires = "etcd"` if a peer is given, because a peer conflicts with `--etcd`.
+// clap waives `requires = "etcd"` if a peer is given, because a peer conflicts with `--etcd`. Released
+// command lines may have `--etcd-binary` beside a peer.
 #[derive(Debug, Clone, Args)]
-#[group(conflicts_with = "peers")]
 #[expect(clippy::struct_field_names, reason = "clap derives the options from these names")]
 pub(crate) struct DrillLabArgs {
     /// etcd executable for the private lab [default: etcd from sudo's PATH].
@@ -23,23 +23,27 @@ pub(crate) struct DrillLabArgs {
     ///
     /// The keys are made for this drill, and local users can read them.
     #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
+    #[arg(conflicts_with = "peers")]
     etcd_tls: bool,
     /// Make the private lab require a user name and password.
     ///
     /// The service and the checks get `ETCDCTL_USER` and `ETCDCTL_PASSWORD`. The members lose their tokens in
     /// all-restart, so the service must log in again.
     #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
+    #[arg(conflicts_with = "peers")]
     etcd_auth: bool,
     /// Give the service host names, each with an IPv4 and an IPv6 address.
     ///
     /// The endpoints are then etcd1:2379 and so on. A client that tries each address in turn can take longer to give up
     /// on a member.
     #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
+    #[arg(conflicts_with = "peers")]
     etcd_host_names: bool,
     /// Pass this flag to every etcd member, e.g. --etcd-flag=--enable-v2.
     ///
     /// Write the flag with its dashes, and join its value with `=`. Repeat the option for each flag.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
+    #[arg(conflicts_with = "peers")]
     etcd_flag: Vec<String>,
 }
 

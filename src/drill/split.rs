@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use super::spec::{Drill, EtcdOptions, Plan, Victims};
+use super::spec::{Drill, DrillKind, EtcdOptions, Plan, Victims};
 
 /// The turns of a round for a service that uses every member of the private lab.
 const MAX_TURNS: usize = 3;
@@ -53,7 +53,10 @@ fn split_plans(plans: &[&'static Plan], jobs: usize) -> Vec<Vec<&'static Plan>> 
 }
 
 fn cost(plan: &Plan) -> usize {
-    if plan.victims == Victims::InUse {
+    if plan.victims == Victims::InUse && plan.fault_kind() == Some(DrillKind::DeadProcess) {
+        // A round ends with its first failed turn, and few services fail this one.
+        MAX_TURNS + 1
+    } else if plan.victims == Victims::InUse {
         MAX_TURNS
     } else if plan.starts_service() {
         START_COST

@@ -43,6 +43,29 @@ test_a_service_that_misses_deletes_fails_after_a_compaction() {
 }
 
 # tier: slow
+test_a_health_url_never_passes_a_long_outage_and_etcd_shows_a_cancelled_watch() {
+  health=(--etcd --down 6s --kinds long-outage --request http://127.0.0.1:8000/config)
+  drill 3 "${health[@]}" -- ./agent.py --ttl 3 --defect ignores-compaction
+  holds '.rounds[1].code == "watch-cancelled"'
+  drill 3 "${health[@]}" -- ./agent.py --ttl 3
+  holds '.rounds[1].code == "catch-up-unproven"'
+}
+
+# etcdctl contacts every member. The agent begins with the last one, except in its first start under the fault.
+# tier: slow
+test_a_helper_in_the_start_script_does_not_try_the_dead_member_for_the_service() {
+  cat >start <<'END'
+etcdctl get config
+echo >>"$PLAYDEAD_WORK/starts"
+[ "$(wc -l <"$PLAYDEAD_WORK/starts")" = 3 ] || ETCD_ENDPOINTS=${ETCD_ENDPOINTS##*,},$ETCD_ENDPOINTS
+exec ./agent.py --defect waits-for-first-member
+END
+  drill 3 --etcd --down 7s --kinds start-member-down "${agent[@]}" -- sh start
+  holds '.rounds[1] | .result == "failed" and .members == ["etcd3"]'
+  grep -q 'start 2 of' drill.log
+}
+
+# tier: slow
 test_a_long_outage_ends_a_lease_that_outlasts_it_and_names_a_longer_one() {
   drill 3 --etcd --down 5s --kinds long-outage "${agent[@]}" -- \
     sh -c 'etcdctl lease grant 61 && exec ./variants.py RegistersOnce --ttl 15'

@@ -19,6 +19,15 @@ pub(crate) struct Watches {
     /// The events that it has sent to watches of the v3 API.
     #[serde(default)]
     pub(crate) events: u64,
+    /// The messages that it has received on watch streams. Most create a watch, and each gets one response.
+    #[serde(default)]
+    pub(crate) requests: u64,
+    /// All messages that it has sent on watch streams.
+    #[serde(default)]
+    pub(crate) responses: u64,
+    /// The keys that any client has written through any member.
+    #[serde(default)]
+    pub(crate) puts: u64,
     /// When that process started, in Unix time.
     pub(crate) process_start: u64,
     /// Whether it has had a request for the v2 API.
@@ -53,13 +62,20 @@ fn metric(metrics: &str, prefix: &str) -> Option<u64> {
     Some(line.rsplit(' ').next()?.parse::<f64>().ok()? as u64)
 }
 
+fn watch_metric(metrics: &str, name: &str) -> u64 {
+    metric(metrics, &format!(r#"{name}{{grpc_method="Watch",grpc_service="etcdserverpb.Watch""#)).unwrap_or_default()
+}
+
 fn parse_watches(metrics: &str) -> Option<Watches> {
     let optional = |prefix| metric(metrics, prefix).unwrap_or_default();
-    let streams = optional(r#"grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch""#);
     Some(Watches {
         open: metric(metrics, "etcd_debugging_mvcc_watcher_total ")? + optional("etcd_debugging_store_watchers "),
-        started: streams + optional("etcd_debugging_store_watch_requests_total "),
+        started: watch_metric(metrics, "grpc_server_started_total")
+            + optional("etcd_debugging_store_watch_requests_total "),
         events: optional("etcd_debugging_mvcc_events_total "),
+        requests: watch_metric(metrics, "grpc_server_msg_received_total"),
+        responses: watch_metric(metrics, "grpc_server_msg_sent_total"),
+        puts: optional("etcd_mvcc_put_total "),
         process_start: optional("process_start_time_seconds "),
         has_v2_client: optional("etcd_http_received_total{") > 0,
     })
@@ -99,8 +115,20 @@ etcd_debugging_mvcc_watcher_total 2
 etcd_debugging_mvcc_events_total 5
 grpc_server_started_total{grpc_method="Watch",grpc_service="grpc.health.v1.Health",grpc_type="server_stream"} 9
 grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 1.000003e+06
+grpc_server_msg_received_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 3
+grpc_server_msg_sent_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 8
+etcd_mvcc_put_total 6
 process_start_time_seconds 1.79869697535e+09"#;
-        let v3 = Watches { open: 2, started: 1_000_003, events: 5, process_start: 1_798_696_975, has_v2_client: false };
+        let v3 = Watches {
+            open: 2,
+            started: 1_000_003,
+            events: 5,
+            requests: 3,
+            responses: 8,
+            puts: 6,
+            process_start: 1_798_696_975,
+            has_v2_client: false,
+        };
         assert_eq!(parse_watches(metrics), Some(v3));
 
         let with_v2 =

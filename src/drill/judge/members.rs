@@ -21,6 +21,10 @@ const LASTING: Duration = Duration::from_secs(1);
 const MAX_EVENT_INTERVAL: Duration = Duration::from_millis(1500);
 
 impl Connection {
+    fn program(&self) -> Option<&str> {
+        self.last.process.as_ref().map(|(_, name)| name.as_str())
+    }
+
     /// Whether messages that the client had not asked for arrived throughout this time.
     pub(super) fn has_frequent_events(&self, since: Duration, until: Duration) -> bool {
         let mut times = vec![since];
@@ -59,6 +63,22 @@ impl Activity {
     pub(in crate::drill) fn first_contact(&self, endpoints: &BTreeSet<SocketAddr>) -> Option<Duration> {
         let first = self.exchanges(Flow::Sent).find(|timed| endpoints.contains(&timed.exchange.contact.endpoint))?;
         Some(first.before)
+    }
+
+    /// Whether the service itself has contacted one of these endpoints, as opposed to a helper in its start script. A
+    /// helper is a program that has no connection once the service works.
+    pub(in crate::drill) fn has_own_contact(&self, endpoints: &BTreeSet<SocketAddr>, working_since: Duration) -> bool {
+        let mut contacts =
+            self.exchanges(Flow::Sent).filter(|timed| endpoints.contains(&timed.exchange.contact.endpoint));
+        let Some(last_contact) = contacts.next_back() else { return false };
+
+        let current = self.connections.iter().filter(|connection| connection.last_seen >= working_since);
+        let programs: BTreeSet<_> = current.map(Connection::program).collect();
+        let mut attempts = self.connections.iter().filter(|connection| endpoints.contains(&connection.last.tcp.remote));
+        // The samples can miss every connection of a service that only polls.
+        last_contact.after >= working_since
+            || programs.is_empty()
+            || attempts.any(|connection| programs.contains(&connection.program()))
     }
 
     pub(in crate::drill) fn connected_peers(&self) -> BTreeSet<SocketAddr> {

@@ -16,7 +16,7 @@ use crate::drill::spec::Judge;
 use crate::linux::thread::lock;
 
 /// Maximum number of client starts per round. With three servers, all of them miss the peer in 0.03% of the rounds.
-const MAX_STARTS: usize = 20;
+pub(super) const MAX_STARTS: usize = 20;
 /// Limits a chain of local programs, such as a reverse proxy, an application and a connection pooler.
 const MAX_HOPS: usize = 4;
 /// A client may still be connecting to its other servers for this long after its first success.

@@ -74,6 +74,12 @@ pub(crate) enum Outcome {
     WatchesMissing(Option<Shortage>),
     /// The watches are open, but etcd has sent them nothing since a compaction or a restore.
     NoEvents,
+    /// The service has not replaced a watch that etcd cancelled after a compaction.
+    WatchCancelled,
+    /// The service works again, but the requests would not notice if it had missed changes.
+    CatchUpUnproven {
+        is_skipped: bool,
+    },
     KeysMissing(Shortage),
     /// For how long a connect to the failed member has waited.
     EndlessConnect(Duration),
@@ -104,6 +110,8 @@ pub(crate) enum Outcome {
     },
     /// The same for a service that runs and watches etcd again, so that its start script is not to blame.
     BrokenAfterRestart(String),
+    /// In every start, the service has worked without contacting this failed member.
+    NeverTried(String),
     /// An earlier round has ended with `ServiceDown`.
     NotRun,
 }
@@ -201,7 +209,6 @@ pub(crate) enum Note {
     LongLeases(Vec<(String, Duration)>),
     HiddenV2Keys,
     TokenRejected,
-    CatchingUpUnproven,
 }
 
 impl CheckKind {
@@ -235,6 +242,7 @@ impl Outcome {
             Self::StartsOnlyOnce { is_skipped, .. } => {
                 (if *is_skipped { Skipped } else { Untested }, "starts-only-once")
             }
+            Self::CatchUpUnproven { is_skipped } => (if *is_skipped { Skipped } else { Untested }, "catch-up-unproven"),
             Self::Exited { .. } => (Failed, "exited"),
             Self::CheckFailed { .. } => (Failed, "check-failed"),
             Self::Disrupted { breach: Breach::Gap(_), .. } => (Failed, "gap"),
@@ -247,10 +255,11 @@ impl Outcome {
             Self::NotConfirmed(_) => (Untested, "not-confirmed"),
             Self::NotStaged(_) => (Untested, "not-staged"),
             Self::UnknownAddress(_) => (Untested, "unknown-address"),
-            Self::NotAffected { .. } => (Untested, "not-affected"),
+            Self::NotAffected { .. } | Self::NeverTried(_) => (Untested, "not-affected"),
             Self::Cached(_) => (Untested, "cached"),
             Self::WatchesMissing(_) => (Untested, "watches-missing"),
             Self::NoEvents => (Untested, "no-events"),
+            Self::WatchCancelled => (Untested, "watch-cancelled"),
             Self::KeysMissing(_) => (Untested, "keys-missing"),
             Self::EndlessConnect(_) => (Untested, "endless-connect"),
             Self::CheckNotRun(_) => (Untested, "check-not-run"),

@@ -35,6 +35,16 @@ impl Wording {
     fn hint(self, text: impl Into<String>) -> Self {
         Self { hint: Some(text.into()), ..self }
     }
+
+    /// A skipped round has no reasons, so they become part of the hint.
+    fn skipped_if(mut self, is_skipped: bool) -> Self {
+        if is_skipped {
+            let mut parts = std::mem::take(&mut self.reasons);
+            parts.extend(self.hint);
+            self.hint = Some(parts.join("; "));
+        }
+        self
+    }
 }
 
 impl Outcome {
@@ -94,6 +104,13 @@ impl Outcome {
                      accepts that)",
                 )
                 .hint(WRITE_AND_WAIT),
+            Self::WatchCancelled => summary("etcd cancelled a watch")
+                .reason("etcd cancelled a watch at a compacted revision, and the service did not replace it")
+                .hint(cause_hint(&Cause::Compacted)),
+            Self::CatchUpUnproven { is_skipped } => summary("may have missed changes")
+                .reason("no request waited for a change that was made during the outage")
+                .hint(WRITE_AND_WAIT)
+                .skipped_if(*is_skipped),
             Self::KeysMissing(shortage) => missing(*shortage, "keys with a lease")
                 .hint("when a lease has expired, get a new one and write its keys again; make --request test them"),
             Self::EndlessConnect(time) => summary("a connect did not time out")
@@ -132,10 +149,15 @@ impl Outcome {
             Self::ServiceDown { since, was_restarted: false, error } => summary("the service is down")
                 .reason(format!("the service has not worked since {since}: {error}"))
                 .hint("restart the service, and select the remaining rounds with --kinds"),
-            Self::StartsOnlyOnce { error, is_skipped } => starts_only_once(error, *is_skipped),
+            Self::StartsOnlyOnce { error, is_skipped } => summary("the service cannot be started twice")
+                .reason(format!("a second start without a fault did not work: {error}"))
+                .hint(RUN_TWICE)
+                .skipped_if(*is_skipped),
             Self::BrokenAfterRestart(error) => summary("broken after a restart")
                 .reason(format!("after a restart without a fault, the service watched etcd but did not work: {error}"))
                 .hint("at each start, read all keys, and drop those that were deleted while the service was down"),
+            Self::NeverTried(member) => summary("the failure did not affect the service")
+                .reason(format!("in every start, the service worked without trying {member}")),
             Self::NotRun => summary("not run").reason("drill stopped early, because the service is down"),
         }
     }
@@ -168,16 +190,8 @@ impl fmt::Display for Note {
             Self::HiddenV2Keys => {
                 f.write_str("drill cannot count or expire v2 keys whose path has a name that starts with _")
             }
-            Self::CatchingUpUnproven => write!(f, "nothing shows that the watches have caught up; {WRITE_AND_WAIT}"),
         }
     }
-}
-
-/// A skipped round has no reasons.
-fn starts_only_once(error: &str, is_skipped: bool) -> Wording {
-    let wording = summary("the service cannot be started twice");
-    let reason = format!("a second start without a fault did not work: {error}");
-    if is_skipped { wording.hint(format!("{reason}; {RUN_TWICE}")) } else { wording.reason(reason).hint(RUN_TWICE) }
 }
 
 fn seconds(time: Duration) -> String {

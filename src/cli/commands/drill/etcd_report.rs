@@ -59,6 +59,10 @@ impl EtcdSummary {
         if outcomes.any(|outcome| matches!(outcome, Outcome::StartsOnlyOnce { .. })) {
             verdict.push_str("; the service cannot be started twice");
         }
+        let unproven = joined(rows.iter().filter(|row| is_skipped_as_unproven(row)).map(|row| row.kind), ", ");
+        if !unproven.is_empty() {
+            verdict = format!("{verdict}; not tested by this request: {unproven}");
+        }
 
         let has_run = |plan: &&Plan| rows.iter().any(|row| row.kind == plan.name && row.packets.is_some());
         let (run, omitted): (Vec<_>, Vec<_>) = Plan::all(true).into_iter().partition(has_run);
@@ -124,6 +128,10 @@ fn fold(seconds: &str) -> String {
 /// Whether drill had already given up the service. Only the last line names such a round.
 pub(super) fn is_after_stop(round: &RoundReport) -> bool {
     round.etcd.as_ref().is_some_and(|etcd| etcd.outcome == Outcome::NotRun)
+}
+
+fn is_skipped_as_unproven(round: &RoundReport) -> bool {
+    round.etcd.as_ref().is_some_and(|etcd| etcd.outcome == Outcome::CatchUpUnproven { is_skipped: true })
 }
 
 /// The result with its summary.

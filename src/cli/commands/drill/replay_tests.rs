@@ -115,6 +115,7 @@ fn an_expired_lock_and_a_late_crash_fail() {
 #[test]
 fn a_request_that_needs_no_etcd_passes_only_a_sound_service() {
     replay("cached-sound", "");
+    replay("cached-defaults", "");
     replay("cached-pinned", "dead-process:cached no-quorum:cached");
     replay("cached-no-leader", "no-quorum:cached");
     replay("cached-helper", "dead-process:cached");

@@ -119,11 +119,19 @@ pub(super) fn about_missing_parts(case @ Case { round, .. }: Case) -> Option<Out
     if has_lost_watch_on_shared_cluster(case) {
         return Some(Outcome::WatchesMissing(None));
     }
+    if catch_up::has_cancelled_watch(round) {
+        return Some(Outcome::WatchCancelled);
+    }
     if catch_up::lacks_events(round) {
         return Some(Outcome::NoEvents);
     }
     let endless_connect = longest_pending_connect(case).filter(|time| *time > connect_limit(case));
     counts::missing(round).or(endless_connect.map(Outcome::EndlessConnect)).or(lacks_check)
+}
+
+/// A default round is only skipped, so that a sound service with a health URL as its request keeps passing the drill.
+pub(super) fn about_catching_up(case @ Case { round, .. }: Case) -> Option<Outcome> {
+    catch_up::is_unproven(case).then_some(Outcome::CatchUpUnproven { is_skipped: !round.is_named })
 }
 
 /// Of the connects that began within `--down`, and that a victim has left unanswered until the end of the failure. A

@@ -44,6 +44,9 @@ pub(crate) struct Recording {
     pub(in crate::drill) demand: Demand,
     pub(in crate::drill) effect: Effect,
     pub(in crate::drill) complication: Option<Complication>,
+    /// Whether `--kinds` has asked for this round.
+    #[serde(default)]
+    pub(in crate::drill) is_named: bool,
     /// They include the extra time of a grace period.
     pub(crate) limits: Limits,
     pub(in crate::drill) grace: Option<Grace>,
@@ -167,6 +170,7 @@ impl<'a> Case<'a> {
             .or_else(|| doubts::about_successes(self))
             .or_else(|| Some(causes::explain_lapse(self, rules::not_reconnected(self)?)))
             .or_else(|| doubts::about_missing_parts(self))
+            .or_else(|| doubts::about_catching_up(self))
             .unwrap_or_else(|| self.pass())
     }
 
@@ -213,18 +217,15 @@ impl<'a> Case<'a> {
             report.stuck = stuck_connections(&[after, causes::suspects(self)].concat());
             report.stuck.truncate(MAX_STUCK);
         }
-        let notes = self.notes(&outcome);
+        let notes = self.notes();
         report.etcd =
             Some(EtcdRound { roles, notes, each_second: strip::each_second(evidence), ..EtcdRound::default() });
         report.with_outcome(outcome)
     }
 
-    fn notes(self, outcome: &Outcome) -> Vec<Note> {
+    fn notes(self) -> Vec<Note> {
         let fault = &self.round.fault;
         let mut notes = self.round.seen.notes.clone();
-        if outcome.result() == RoundResult::Passed && catch_up::is_unproven(self.round) {
-            notes.push(Note::CatchingUpUnproven);
-        }
 
         // A refused attempt is one packet. A silent member gets far fewer, because each attempt waits.
         let [packets, _]: [u64; 2] = fault.evidence.hits().unwrap_or_default().into();

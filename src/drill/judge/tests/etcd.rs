@@ -11,7 +11,7 @@ use crate::drill::spec::{DrillKind, Plan};
 use crate::inject::FaultEvidence;
 use crate::inject::Flow::{Received, Sent};
 use crate::record::MemberRoles;
-use crate::record::RoundResult::{self, Failed, Passed, Untested};
+use crate::record::RoundResult::{self, Failed, Passed, Skipped, Untested};
 use crate::record::outcome::{CheckKind, Outcome};
 
 const ANSWERED: Tcp = Tcp::Exchange(200, 1);
@@ -33,6 +33,7 @@ pub(super) fn unaware(kind: &str) -> Case {
         demand: plan.demand,
         effect: plan.effect(),
         complication: plan.complication(),
+        is_named: false,
         grace: None,
         limits: case.limits,
         pace: case.pace(),
@@ -110,7 +111,7 @@ pub(super) fn check(rows: Vec<(&str, Case, RoundResult, &str)>) {
         let report = case.judge();
         let said = &report.etcd.as_ref().unwrap().summary;
         assert!(report.result == result && said.contains(summary), "{name}: {report:#?}");
-        assert_eq!(report.reasons.is_empty(), result == Passed, "{name}: {report:#?}");
+        assert_eq!(report.reasons.is_empty(), matches!(result, Passed | Skipped), "{name}: {report:#?}");
     }
 }
 

@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use super::case::{Case, END, assert_hint, ms};
 use super::etcd::{check, service, unaware, with, with_lease, with_watches};
+use crate::cluster::Watches;
 use crate::drill::judge::Observed;
 use crate::drill::judge::etcd::Grace;
-use crate::record::RoundResult::{Failed, Passed, Untested};
-use crate::record::outcome::Note;
+use crate::record::RoundResult::{Failed, Passed, Skipped, Untested};
 
 type MakeCase<'a> = &'a dyn Fn() -> Case;
 
@@ -72,16 +72,21 @@ fn a_grace_period_lasts_until_the_service_has_everything_back_or_has_had_its_tim
     }
 }
 
-/// A service that recovers, and whose watch gets events only in this time.
-fn with_events(kind: &str, during: Range<u64>) -> Case {
-    with(with_watches(service(kind).ok(12_100..END), |_| [1, 0]), |etcd| {
-        let censuses = &mut etcd.seen.censuses;
-        censuses.insert(0, (ms(0), censuses[0].1.clone()));
-        for (at, census) in censuses {
-            let watches = census.watches.values_mut().flatten().next().unwrap();
-            watches.events = u64::try_from(at.as_millis()).unwrap().clamp(during.start, during.end);
+/// Sets the counters of the first member in the reading at each time.
+fn with_counters(case: Case, set: impl Fn(u64, &mut Watches)) -> Case {
+    with(case, |etcd| {
+        for (at, census) in &mut etcd.seen.censuses {
+            set(at.as_millis().try_into().unwrap(), census.watches.values_mut().flatten().next().unwrap());
         }
     })
+}
+
+/// A service that recovers, and whose watch gets events only in this time.
+fn with_events(kind: &str, during: Range<u64>) -> Case {
+    let case = with(with_watches(service(kind).ok(12_100..END), |_| [1, 0]), |etcd| {
+        etcd.seen.censuses.insert(0, (ms(0), etcd.seen.censuses[0].1.clone()));
+    });
+    with_counters(case, |at, member| member.events = at.clamp(during.start, during.end))
 }
 
 #[test]
@@ -91,7 +96,7 @@ fn an_open_watch_needs_events_after_a_restore_and_a_busy_one_after_a_compaction(
         ("quiet after a restore", with_events("restore", 0..0), Untested, "no events"),
         ("compacted", with_events("long-outage", 0..END), Passed, "recovered"),
         ("cancelled", with_events("long-outage", 0..2000), Untested, "no events"),
-        ("one earlier event", with_events("long-outage", 1000..1001), Passed, "recovered"),
+        ("one earlier event", with_events("long-outage", 1000..1001), Skipped, "missed changes"),
     ]);
     assert!(with_events("restore", 0..0).recording_at(16_900).is_undecided());
     assert!(!with_events("restore", 0..0).recording_at(17_100).is_undecided());
@@ -99,11 +104,43 @@ fn an_open_watch_needs_events_after_a_restore_and_a_busy_one_after_a_compaction(
 }
 
 #[test]
-fn only_a_request_that_waits_through_the_heal_shows_that_the_service_has_caught_up() {
+fn a_round_does_not_pass_unless_the_requests_show_that_the_service_has_caught_up() {
     for kind in ["long-outage", "start-alone"] {
-        let notes = |start, end| with_events(kind, 0..END).operation(start, Some(end)).judge().etcd.unwrap().notes;
-        assert_eq!(notes(9000, 12_100), []);
-        assert_eq!(notes(9000, 12_050), [Note::CatchingUpUnproven]);
-        assert_eq!(notes(12_010, 12_100), [Note::CatchingUpUnproven]);
+        let writes = || with_counters(with_events(kind, 0..END), |at, member| member.puts = at);
+        let quiet = || with_events(kind, 0..0);
+        let v2 = || with_counters(quiet(), |_, member| member.has_v2_client = true);
+        check(vec![
+            ("waits for its write", writes().operation(9000, Some(12_100)), Passed, "recovered"),
+            ("gives up", writes().operation(9000, Some(12_050)), Skipped, "missed changes"),
+            ("writes after the heal", writes().operation(12_010, Some(12_100)), Skipped, "missed changes"),
+            ("waits, but writes nothing", quiet().operation(9000, Some(12_100)), Skipped, "missed changes"),
+            ("the service writes its own keys", with_events(kind, 0..END), Passed, "recovered"),
+            ("the same with a health page", with_events(kind, 0..END).lines(2000..12_000), Skipped, "missed changes"),
+            ("named", with(quiet(), |etcd| etcd.is_named = true), Untested, "missed changes"),
+            ("no watch", with(quiet(), |etcd| etcd.before.counts.watches = 0), Passed, "recovered"),
+            ("v2", v2().operation(9000, Some(12_100)), Passed, "recovered"),
+            ("v2 without a wait", v2(), Skipped, "missed changes"),
+        ]);
     }
+}
+
+#[test]
+fn a_watch_that_etcd_has_cancelled_must_be_replaced() {
+    // `count` gives the requests, and the messages besides replies and events, so many seconds after the heal.
+    let round = |watches: u64, count: fn(u64) -> [u64; 2]| {
+        let case = with_counters(with_events("long-outage", 12_000..END), |at, member| {
+            let [requests, others] = at.checked_sub(12_000).map_or([0, 0], |since| count(since / 1000));
+            *member = Watches { open: watches, requests, responses: requests + others + member.events, ..*member };
+        });
+        with(case, |etcd| etcd.before.counts.watches = watches)
+    };
+    check(vec![
+        ("replaced", round(1, |_| [2, 1]), Passed, "recovered"),
+        ("ignored", round(1, |_| [1, 1]), Untested, "cancelled"),
+        ("one of two is ignored", round(2, |_| [3, 2]), Untested, "cancelled"),
+        ("retried, and read before each cancellation", round(1, |time| [time + 1, time]), Untested, "cancelled"),
+        ("progress notifications", round(1, |time| [2, 1 + time / 5]), Passed, "recovered"),
+    ]);
+    assert!(round(1, |_| [1, 1]).recording_at(16_900).is_undecided());
+    assert!(!round(1, |_| [1, 1]).recording_at(17_100).is_undecided());
 }

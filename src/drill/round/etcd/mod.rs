@@ -218,8 +218,10 @@ impl Turn<'_, '_> {
                 Condition::Lost(Box::new(details.outcome.clone()))
             }
             Outcome::NotStaged(_)
+            | Outcome::NeverTried(_)
             | Outcome::NotConfirmed(_)
             | Outcome::WatchesMissing(_)
+            | Outcome::WatchCancelled
             | Outcome::KeysMissing(_)
             | Outcome::Unhealthy(_)
             | Outcome::Paused(_) => Condition::Damaged,

@@ -7,10 +7,9 @@ use anyhow::{Context, Result};
 use super::{Executed, Stop, Turn};
 use crate::drill::judge::etcd::Grace;
 use crate::drill::judge::{Assume, Pace};
+use crate::drill::round::warm_up::MAX_STARTS;
+use crate::drill::spec::Victims;
 use crate::record::outcome::Outcome;
-
-/// A service that chooses one of three members at random misses the victim this often in 0.03% of the rounds.
-const MAX_STARTS: usize = 20;
 
 pub(super) struct UsualStart {
     pub(super) time: Duration,
@@ -51,7 +50,9 @@ impl Turn<'_, '_> {
 
         let log = self.execution.client.log();
         let first_contact = etcd.names().into_iter().min_by_key(|member| {
-            log.sockets.first_contact(&etcd.endpoints_of(std::slice::from_ref(member))).unwrap_or(Duration::MAX)
+            let endpoints = etcd.endpoints_of(std::slice::from_ref(member));
+            let first = log.sockets.first_contact(&endpoints).unwrap_or(Duration::MAX);
+            (!log.sockets.has_own_contact(&endpoints, since), first)
         });
         self.state.usual_start = Some(UsualStart {
             time: Duration::from_secs(since.saturating_sub(started).as_secs() + 1),
@@ -90,12 +91,15 @@ impl Turn<'_, '_> {
         loop {
             let at = self.execution.client.sample()?;
             self.execution.client.start_again();
-            if starts == MAX_STARTS || !self.works_without_trying(victims, at, start_time)? {
+            if !self.works_without_trying(victims, at, start_time)? {
                 return Ok(Executed {
                     at,
                     grace: Some(Grace { from: at, start_time, ..Grace::default() }),
                     note: None,
                 });
+            }
+            if starts == MAX_STARTS {
+                return Err(Outcome::NeverTried(victims.join(", ")).into());
             }
             starts += 1;
             self.execution.phase(&format!("the service chose another member; start {starts} of {MAX_STARTS}"));
@@ -107,15 +111,20 @@ impl Turn<'_, '_> {
         let failing = self.state.etcd.endpoints_of(victims);
         let limit = self.execution.drill.limits.for_gaps();
         let pace = Pace { period: limit, ..self.state.pace };
-        let mut works = false;
+        let has_choice = self.plan.victims != Victims::All;
+        let mut has_missed = false;
         self.execution.wait(|log, now| {
-            if log.sockets.first_contact(&failing).is_some() {
+            if !has_choice && log.sockets.first_contact(&failing).is_some() {
                 return true;
             }
-            works =
-                log.sockets.has_peer_answered() && pace.steady_streak(&log.trace, started, now, Assume::Best).is_some();
-            works || now > started + start_time + limit
+            if log.sockets.has_peer_answered()
+                && let Some(streak) = pace.steady_streak(&log.trace, started, now, Assume::Best)
+            {
+                has_missed = !log.sockets.has_own_contact(&failing, streak.first);
+                return true;
+            }
+            now > started + start_time + limit
         })?;
-        Ok(works)
+        Ok(has_missed)
     }
 }

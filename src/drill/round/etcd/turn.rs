@@ -72,6 +72,7 @@ impl Turn<'_, '_> {
             demand: self.plan.demand,
             effect: self.plan.effect(),
             complication: self.plan.complication(),
+            is_named: self.execution.drill.etcd.as_ref().is_some_and(|options| options.are_plans_named),
             limits: self.execution.drill.limits,
             grace: None,
             pace: self.state.pace,

@@ -16,8 +16,9 @@ pub(in crate::drill) const WRITE_TIME: Duration = Duration::from_secs(1);
 
 /// Whether a later event or a new watch can still change the verdict.
 pub(super) fn is_undecided(round: &Recording) -> bool {
-    let awaits_event = was_watch_cut_off(round) && was_waiting_for_etcd(round) && !has_events_after_heal(round);
-    awaits_event || lacks_events(round) || has_cancelled_watch(round)
+    let awaits_reading = readings(round, &round.working_time()).len() < 2;
+    let awaits_event = was_waiting_for_etcd(round) && !has_events_since_outage(round);
+    (was_watch_cut_off(round) && (awaits_reading || awaits_event)) || lacks_events(round) || has_cancelled_watch(round)
 }
 
 /// Whether a watch must have had an event by now. After a compaction, a watch that was quiet before may stay quiet.
@@ -29,7 +30,8 @@ pub(super) fn lacks_events(round: &Recording) -> bool {
         }
         Some(Complication::Start) | None => false,
     };
-    needs_events && round.before.counts.watches > 0 && !has_events_after_heal(round)
+    let has_events = increases(round, &round.working_time(), |member| member.events).contains(&true);
+    needs_events && round.before.counts.watches > 0 && !has_events
 }
 
 /// Whether etcd has cancelled a watch at a compacted revision, and the service has not replaced it.
@@ -41,9 +43,7 @@ pub(super) fn has_cancelled_watch(round: &Recording) -> bool {
     if round.complication != Some(Complication::Compaction) {
         return false;
     }
-    // The last reading that began before the heal may have ended after it.
-    let before_heal = readings(round, &(round.fault.active..round.fault.ended()));
-    let Some(base) = before_heal.iter().nth_back(1) else { return false };
+    let Some(base) = reading_before_heal(round) else { return false };
 
     let mut has_cancellation = false;
     for pair in readings(round, &round.working_time()).windows(2) {
@@ -70,7 +70,7 @@ pub(super) fn is_unproven(case @ Case { round, .. }: Case) -> bool {
 
     // A service such as Patroni writes its own keys, so its request has no write to wait for.
     let has_resumed_own_work = was_waiting_for_etcd(round) && !has_other_writer(round);
-    !(has_events_after_heal(round) && (has_waiting_request_succeeded(case) || has_resumed_own_work))
+    !(has_events_since_outage(round) && (has_waiting_request_succeeded(case) || has_resumed_own_work))
 }
 
 fn was_watch_cut_off(round: &Recording) -> bool {
@@ -101,8 +101,15 @@ fn has_other_writer(round: &Recording) -> bool {
     has_puts.is_empty() || has_puts.contains(&true)
 }
 
-fn has_events_after_heal(round: &Recording) -> bool {
-    increases(round, &round.working_time(), |member| member.events).contains(&true)
+/// Includes the events before the first reading after the heal, which can be seconds late.
+fn has_events_since_outage(round: &Recording) -> bool {
+    let Some(base) = reading_before_heal(round) else { return false };
+    readings(round, &round.working_time()).iter().any(|later| increase(base, later, |member| member.events) > 0)
+}
+
+/// Skips the last reading that began before the heal, because it may have ended afterwards.
+fn reading_before_heal(round: &Recording) -> Option<&Census> {
+    readings(round, &(Duration::ZERO..round.fault.ended())).into_iter().nth_back(1)
 }
 
 /// The readings in this time that all members have answered.

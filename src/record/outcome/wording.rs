@@ -105,11 +105,17 @@ impl Outcome {
                 )
                 .hint(WRITE_AND_WAIT),
             Self::WatchCancelled => summary("etcd cancelled a watch")
-                .reason("etcd cancelled a watch at a compacted revision, and the service did not replace it")
-                .hint(cause_hint(&Cause::Compacted)),
+                .reason(
+                    "the service did not replace a watch that etcd cancelled at a compacted revision (--allow-offline \
+                     accepts that)",
+                )
+                .hint("read the keys again, drop the deleted ones, and watch from the revision of that read"),
             Self::CatchUpUnproven { is_skipped } => summary("may have missed changes")
-                .reason("no request waited for a change that was made during the outage")
-                .hint(WRITE_AND_WAIT)
+                .reason("the request did not show that the service caught up after the outage")
+                .hint(
+                    "use a --request that writes a watched key and waits, with no timeout of its own, until the \
+                     service shows the new value",
+                )
                 .skipped_if(*is_skipped),
             Self::KeysMissing(shortage) => missing(*shortage, "keys with a lease")
                 .hint("when a lease has expired, get a new one and write its keys again; make --request test them"),
@@ -157,7 +163,8 @@ impl Outcome {
                 .reason(format!("after a restart without a fault, the service watched etcd but did not work: {error}"))
                 .hint("at each start, read all keys, and drop those that were deleted while the service was down"),
             Self::NeverTried(member) => summary("the failure did not affect the service")
-                .reason(format!("in every start, the service worked without trying {member}")),
+                .reason(format!("in every start, the service worked without trying the dead member {member}"))
+                .hint("give the service all members; a helper in the start script, such as etcdctl, does not count"),
             Self::NotRun => summary("not run").reason("drill stopped early, because the service is down"),
         }
     }

@@ -54,7 +54,7 @@ fn split_plans(plans: &[&'static Plan], jobs: usize) -> Vec<Vec<&'static Plan>> 
 
 fn cost(plan: &Plan) -> usize {
     if plan.victims == Victims::InUse && plan.fault_kind() == Some(DrillKind::DeadProcess) {
-        // A round ends with its first failed turn, and few services fail this one.
+        // A round ends with its first failed turn, and few services fail this one. So it usually takes longest.
         MAX_TURNS + 1
     } else if plan.victims == Victims::InUse {
         MAX_TURNS

@@ -51,6 +51,14 @@ test_a_health_url_never_passes_a_long_outage_and_etcd_shows_a_cancelled_watch() 
   holds '.rounds[1].code == "catch-up-unproven"'
 }
 
+# Each request lasts long enough to span the heal.
+# tier: slow
+test_a_request_that_waits_but_writes_nothing_does_not_show_a_first_read() {
+  drill 3 --etcd --down 7s --kinds start-alone --request 'sleep 2; curl -f 127.0.0.1:8000' -- \
+    ./agent.py --ttl 3 --defect skips-first-read
+  holds '.rounds[1].code == "catch-up-unproven"'
+}
+
 # etcdctl contacts every member. The agent begins with the last one, except in its first start under the fault.
 # tier: slow
 test_a_helper_in_the_start_script_does_not_try_the_dead_member_for_the_service() {

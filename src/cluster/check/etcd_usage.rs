@@ -25,10 +25,7 @@ pub(crate) struct Watches {
     /// All messages that it has sent on watch streams.
     #[serde(default)]
     pub(crate) responses: u64,
-    /// The keys that any client has written through any member.
-    #[serde(default)]
-    pub(crate) puts: u64,
-    /// When that process started, in Unix time.
+    /// When the member's process started, in Unix time.
     pub(crate) process_start: u64,
     /// Whether it has had a request for the v2 API.
     pub(crate) has_v2_client: bool,
@@ -55,6 +52,15 @@ pub(crate) fn count_watches(endpoint: &Endpoint) -> Result<Watches, QueryError> 
     parse_watches(&response.body).ok_or_else(|| QueryError::Unexpected(response.summary()))
 }
 
+/// The puts of the v3 and the v2 API that this member has applied since its start.
+pub(crate) fn count_puts(endpoint: &Endpoint) -> Result<u64, QueryError> {
+    let response = get(endpoint, "/metrics")?;
+    let v2 = metric(&response.body, r#"etcd_debugging_store_writes_total{action="set"}"#).unwrap_or_default();
+    let v3 =
+        metric(&response.body, "etcd_mvcc_put_total ").ok_or_else(|| QueryError::Unexpected(response.summary()))?;
+    Ok(v2 + v3)
+}
+
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "these metrics are counts and a time")]
 fn metric(metrics: &str, prefix: &str) -> Option<u64> {
     let line = metrics.lines().find(|line| line.starts_with(prefix))?;
@@ -75,7 +81,6 @@ fn parse_watches(metrics: &str) -> Option<Watches> {
         events: optional("etcd_debugging_mvcc_events_total "),
         requests: watch_metric(metrics, "grpc_server_msg_received_total"),
         responses: watch_metric(metrics, "grpc_server_msg_sent_total"),
-        puts: optional("etcd_mvcc_put_total "),
         process_start: optional("process_start_time_seconds "),
         has_v2_client: optional("etcd_http_received_total{") > 0,
     })
@@ -117,7 +122,6 @@ grpc_server_started_total{grpc_method="Watch",grpc_service="grpc.health.v1.Healt
 grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 1.000003e+06
 grpc_server_msg_received_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 3
 grpc_server_msg_sent_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 8
-etcd_mvcc_put_total 6
 process_start_time_seconds 1.79869697535e+09"#;
         let v3 = Watches {
             open: 2,
@@ -125,7 +129,6 @@ process_start_time_seconds 1.79869697535e+09"#;
             events: 5,
             requests: 3,
             responses: 8,
-            puts: 6,
             process_start: 1_798_696_975,
             has_v2_client: false,
         };

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::Observer;
 use crate::cluster::check::etcd::Client;
-use crate::cluster::check::etcd_usage::{Lease, Watches, count_watches, list_leases};
+use crate::cluster::check::etcd_usage::{Lease, Watches, count_puts, count_watches, list_leases};
 use crate::cluster::check::etcd_v2::{self, ExpiringKey};
 use crate::cluster::check::{Endpoint, Evidence, QueryError, first_to_accept};
 use crate::cluster::{Cluster, Node};
@@ -30,6 +30,10 @@ impl EtcdMember<'_> {
 
     pub(crate) fn watches(&self) -> Result<Watches> {
         self.query(count_watches)
+    }
+
+    pub(crate) fn puts(&self) -> Result<u64> {
+        self.query(count_puts)
     }
 
     pub(crate) fn leases(&self) -> Result<Vec<Lease>> {

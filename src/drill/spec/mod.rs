@@ -82,8 +82,7 @@ pub(crate) struct EtcdOptions {
     pub(crate) plans: Vec<&'static Plan>,
     /// Whether the drill would still test something without its start rounds.
     pub(crate) may_skip_starts: bool,
-    /// Whether `--kinds` has selected the plans.
-    pub(crate) are_plans_named: bool,
+    pub(crate) is_selected_by_kinds: bool,
     pub(crate) setup: Option<String>,
     pub(crate) always: Option<String>,
     pub(crate) when_alone: Option<String>,

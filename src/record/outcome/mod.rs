@@ -80,6 +80,10 @@ pub(crate) enum Outcome {
     CatchUpUnproven {
         is_skipped: bool,
     },
+    /// After its start, the service has shown only the values that were written later.
+    MissedFirstWrite {
+        is_skipped: bool,
+    },
     KeysMissing(Shortage),
     /// For how long a connect to the failed member has waited.
     EndlessConnect(Duration),
@@ -242,7 +246,9 @@ impl Outcome {
             Self::StartsOnlyOnce { is_skipped, .. } => {
                 (if *is_skipped { Skipped } else { Untested }, "starts-only-once")
             }
-            Self::CatchUpUnproven { is_skipped } => (if *is_skipped { Skipped } else { Untested }, "catch-up-unproven"),
+            Self::CatchUpUnproven { is_skipped } | Self::MissedFirstWrite { is_skipped } => {
+                (if *is_skipped { Skipped } else { Untested }, "catch-up-unproven")
+            }
             Self::Exited { .. } => (Failed, "exited"),
             Self::CheckFailed { .. } => (Failed, "check-failed"),
             Self::Disrupted { breach: Breach::Gap(_), .. } => (Failed, "gap"),

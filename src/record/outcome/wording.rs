@@ -117,6 +117,10 @@ impl Outcome {
                      service shows the new value",
                 )
                 .skipped_if(*is_skipped),
+            Self::MissedFirstWrite { is_skipped } => summary("may have missed changes")
+                .reason("the service did not show a value that the request wrote while it started")
+                .hint("retry the first read until it succeeds; if the start script writes that key, move it to --setup")
+                .skipped_if(*is_skipped),
             Self::KeysMissing(shortage) => missing(*shortage, "keys with a lease")
                 .hint("when a lease has expired, get a new one and write its keys again; make --request test them"),
             Self::EndlessConnect(time) => summary("a connect did not time out")

@@ -48,7 +48,7 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
     }
     let options = EtcdOptions {
         may_skip_starts: plans.iter().any(|plan| !plan.starts_service()),
-        are_plans_named: !args.kinds.is_empty(),
+        is_selected_by_kinds: !args.kinds.is_empty(),
         plans,
         setup: args.setup.clone(),
         always: args.always.clone(),

@@ -131,7 +131,11 @@ pub(super) fn is_after_stop(round: &RoundReport) -> bool {
 }
 
 fn is_skipped_as_unproven(round: &RoundReport) -> bool {
-    round.etcd.as_ref().is_some_and(|etcd| etcd.outcome == Outcome::CatchUpUnproven { is_skipped: true })
+    let Some(etcd) = &round.etcd else { return false };
+    matches!(
+        etcd.outcome,
+        Outcome::CatchUpUnproven { is_skipped: true } | Outcome::MissedFirstWrite { is_skipped: true }
+    )
 }
 
 /// The result with its summary.

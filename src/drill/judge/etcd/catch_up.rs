@@ -1,24 +1,35 @@
 //! Whether the service's watches have caught up after a compaction, a restore or a start without etcd.
 //!
 //! etcd counts a watch that it has cancelled, or that waits for a future revision, as open. So the evidence is the
-//! messages that etcd has sent, and a request that has waited through the heal.
+//! messages that etcd has sent, and a request that has written a key during the outage and waited through the heal.
 
 use std::ops::Range;
 use std::time::Duration;
 
-use super::{Case, Census, Recording, rules};
+use super::{Case, Census, Recording, counts, rules};
 use crate::cluster::Watches;
-use crate::drill::judge::MARGIN;
 use crate::drill::spec::{Complication, Demand};
+use crate::record::outcome::Outcome;
 
 /// Enough time for a request to write its key.
 pub(in crate::drill) const WRITE_TIME: Duration = Duration::from_secs(1);
+/// Enough time for a service with an open watch to show the keys that it has read.
+const READ_TIME: Duration = Duration::from_secs(3);
+
+impl Recording {
+    /// Whether a watch misses writes in this round, and cannot simply resume.
+    pub(in crate::drill) fn must_catch_up(&self) -> bool {
+        let is_cut_off = self.complication.is_some() && self.demand == Demand::Recovery && !self.effect.is_real();
+        is_cut_off && self.before.counts.watches > 0
+    }
+}
 
 /// Whether a later event or a new watch can still change the verdict.
-pub(super) fn is_undecided(round: &Recording) -> bool {
-    let awaits_reading = readings(round, &round.working_time()).len() < 2;
-    let awaits_event = was_waiting_for_etcd(round) && !has_events_since_outage(round);
-    (was_watch_cut_off(round) && (awaits_reading || awaits_event)) || lacks_events(round) || has_cancelled_watch(round)
+pub(super) fn is_undecided(case @ Case { round, .. }: Case) -> bool {
+    let reconnected = rules::first_data_after(case, round.fault.ended()).unwrap_or_default();
+    let awaits_reading = readings(round, &(reconnected..round.fault.end)).len() < 2;
+    let awaits_event = may_be_only_writer(round) && !has_events_since_outage(round);
+    (round.must_catch_up() && (awaits_reading || awaits_event)) || lacks_events(round) || has_cancelled_watch(round)
 }
 
 /// Whether a watch must have had an event by now. After a compaction, a watch that was quiet before may stay quiet.
@@ -26,19 +37,19 @@ pub(super) fn lacks_events(round: &Recording) -> bool {
     let needs_events = match round.complication {
         Some(Complication::Restore) => true,
         Some(Complication::Compaction) => {
-            increases(round, &(Duration::ZERO..round.fault.requested), |member| member.events).ends_with(&[true, true])
+            events_between_readings(round, &(Duration::ZERO..round.fault.requested)).ends_with(&[true, true])
         }
         Some(Complication::Start) | None => false,
     };
-    let has_events = increases(round, &round.working_time(), |member| member.events).contains(&true);
+    let has_events = events_between_readings(round, &round.working_time()).contains(&true);
     needs_events && round.before.counts.watches > 0 && !has_events
 }
 
 /// Whether etcd has cancelled a watch at a compacted revision, and the service has not replaced it.
 ///
 /// A cancellation is a message that is neither a reply nor an event. It follows its request within 100 ms, so the next
-/// reading shows how many of the requested watches have survived. One good reading is enough, because later progress
-/// notifications also look like cancellations.
+/// reading shows how many of the requested watches have survived. It is enough that all have survived once, because later
+/// progress notifications also look like cancellations.
 pub(super) fn has_cancelled_watch(round: &Recording) -> bool {
     if round.complication != Some(Complication::Compaction) {
         return false;
@@ -46,10 +57,11 @@ pub(super) fn has_cancelled_watch(round: &Recording) -> bool {
     let Some(base) = reading_before_heal(round) else { return false };
 
     let mut has_cancellation = false;
-    for pair in readings(round, &round.working_time()).windows(2) {
-        let requested = increase(base, pair[0], |member| member.requests);
-        let explained = increase(base, pair[1], |member| member.requests + member.events);
-        let cancelled = increase(base, pair[1], |member| member.responses).saturating_sub(explained);
+    let after_heal = readings(round, &round.working_time());
+    for (reading, next) in after_heal.iter().zip(after_heal.iter().skip(1)) {
+        let requested = increase(base, reading, |member| member.requests);
+        let explained = increase(base, next, |member| member.requests + member.events);
+        let cancelled = increase(base, next, |member| member.responses).saturating_sub(explained);
         if requested.saturating_sub(cancelled) >= round.before.counts.watches {
             return false;
         }
@@ -58,47 +70,52 @@ pub(super) fn has_cancelled_watch(round: &Recording) -> bool {
     has_cancellation
 }
 
-/// Whether the requests could succeed although the service has missed what was written while it was cut off.
-pub(super) fn is_unproven(case @ Case { round, .. }: Case) -> bool {
-    if !was_watch_cut_off(round) {
-        return false;
+/// The outcome of a round whose requests could succeed although the service has missed changes.
+///
+/// It is never a pass. But it fails the drill only if the user has asked for the round and can write a better request.
+/// A service such as Patroni is the only writer of its keys, so its request has no write to wait for.
+pub(super) fn unproven(Case { round, evidence }: Case) -> Option<Outcome> {
+    let has_restarted = round.grace.is_some() && evidence.exit().is_some();
+    if !round.must_catch_up() || has_restarted || has_request_waited_for_write(round) {
+        return None;
     }
-    if round.seen.censuses.iter().any(|(_, census)| census.has_v2_client()) {
-        // The counts of events and writes omit the v2 API.
-        return !has_waiting_request_succeeded(case);
+    let is_only_writer = may_be_only_writer(round) && has_events_since_outage(round);
+    let is_skipped = !round.is_selected_by_kinds || round.limits.allows_offline || is_only_writer;
+    Some(Outcome::CatchUpUnproven { is_skipped })
+}
+
+/// The outcome of a start with a member down, if only a later request has succeeded, after one had waited in vain.
+///
+/// The service may have skipped its first read. But its start script may also have overwritten the request's key.
+pub(super) fn missed_first_write(round: &Recording) -> Option<Outcome> {
+    if !round.is_start() || round.demand != Demand::Failover || round.before.counts.watches == 0 {
+        return None;
     }
-
-    // A service such as Patroni writes its own keys, so its request has no write to wait for.
-    let has_resumed_own_work = was_waiting_for_etcd(round) && !has_other_writer(round);
-    !(has_events_since_outage(round) && (has_waiting_request_succeeded(case) || has_resumed_own_work))
+    let watching_since = counts::first_time_with_all_watches(round)?;
+    let trace = &round.seen.trace;
+    let first_success = trace.successes().find(|at| *at > round.fault.active)?;
+    let has_waited_in_vain = trace.operations().iter().any(|request| {
+        let is_long_wait = request.start < watching_since && request.end > Some(watching_since + READ_TIME);
+        is_long_wait && request.end < Some(first_success)
+    });
+    has_waited_in_vain.then_some(Outcome::MissedFirstWrite { is_skipped: !round.is_selected_by_kinds })
 }
 
-fn was_watch_cut_off(round: &Recording) -> bool {
-    let was_cut_off = round.complication.is_some() && round.demand == Demand::Recovery && !round.effect.is_real();
-    was_cut_off && round.before.counts.watches > 0
-}
-
-/// Whether the requests had stopped succeeding by the heal.
-fn was_waiting_for_etcd(round: &Recording) -> bool {
+/// Whether the requests need etcd, but do not write to it themselves.
+fn may_be_only_writer(round: &Recording) -> bool {
     let healed = round.fault.ended();
-    !round.seen.trace.successes().any(|at| at < healed && at + round.pace.stall() > healed)
+    let has_kept_working = round.seen.trace.successes().any(|at| at < healed && at + round.pace.stall() > healed);
+    round.seen.lacks_write && !has_kept_working
 }
 
-fn has_waiting_request_succeeded(case @ Case { round, evidence }: Case) -> bool {
+fn has_request_waited_for_write(round: &Recording) -> bool {
     let healed = round.fault.ended();
-    let reconnected = rules::first_data_after(case, healed).unwrap_or(healed);
-    evidence.trace.operations().iter().any(|request| {
-        let Some(end) = request.end else { return false };
-        let has_waited = request.start + WRITE_TIME < reconnected && end > healed && end + MARGIN > reconnected;
-        has_waited && evidence.trace.successes().any(|at| at == end)
-    })
-}
-
-fn has_other_writer(round: &Recording) -> bool {
-    // The service's last write may take effect late, and drill itself writes after the planned end.
-    let outage = round.fault.active + WRITE_TIME..round.fault.planned_end.saturating_sub(WRITE_TIME);
-    let has_puts = increases(round, &outage, |member| member.puts);
-    has_puts.is_empty() || has_puts.contains(&true)
+    let trace = &round.seen.trace;
+    let has_waiting_request_succeeded = trace.operations().iter().any(|request| {
+        let has_waited = request.start + WRITE_TIME < healed && request.end > Some(healed);
+        has_waited && trace.successes().any(|at| Some(at) == request.end)
+    });
+    has_waiting_request_succeeded && !round.seen.lacks_write
 }
 
 /// Includes the events before the first reading after the heal, which can be seconds late.
@@ -118,9 +135,9 @@ fn readings<'a>(round: &'a Recording, during: &Range<Duration>) -> Vec<&'a Censu
     complete.map(|(_, census)| census).collect()
 }
 
-/// For each two consecutive readings in this time, whether a counter has increased between them.
-fn increases(round: &Recording, during: &Range<Duration>, counter: fn(&Watches) -> u64) -> Vec<bool> {
-    readings(round, during).windows(2).map(|pair| increase(pair[0], pair[1], counter) > 0).collect()
+/// For each two consecutive readings in this time, whether a member has sent an event between them.
+fn events_between_readings(round: &Recording, during: &Range<Duration>) -> Vec<bool> {
+    readings(round, during).windows(2).map(|pair| increase(pair[0], pair[1], |member| member.events) > 0).collect()
 }
 
 fn increase(earlier: &Census, later: &Census, counter: fn(&Watches) -> u64) -> u64 {

@@ -103,6 +103,11 @@ pub(super) fn are_complete(round: &Recording) -> bool {
     latest(watches(round)) >= expected.watches && latest(keys(round)) >= expected.keys.unwrap_or_default()
 }
 
+pub(super) fn first_time_with_all_watches(round: &Recording) -> Option<Duration> {
+    let (at, _) = watches(round).into_iter().find(|(_, count)| *count >= round.before.counts.watches)?;
+    Some(at)
+}
+
 pub(super) fn has_lost_keys(round: &Recording) -> bool {
     let mut counts = round.seen.censuses.iter().filter_map(|(_, census)| census.keys());
     counts.any(|count| count < round.before.counts.keys.unwrap_or_default())

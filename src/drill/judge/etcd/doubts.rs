@@ -129,11 +129,6 @@ pub(super) fn about_missing_parts(case @ Case { round, .. }: Case) -> Option<Out
     counts::missing(round).or(endless_connect.map(Outcome::EndlessConnect)).or(lacks_check)
 }
 
-/// A default round is only skipped, so that a sound service with a health URL as its request keeps passing the drill.
-pub(super) fn about_catching_up(case @ Case { round, .. }: Case) -> Option<Outcome> {
-    catch_up::is_unproven(case).then_some(Outcome::CatchUpUnproven { is_skipped: !round.is_named })
-}
-
 /// Of the connects that began within `--down`, and that a victim has left unanswered until the end of the failure. A
 /// thread that is blocked in one looks like a harmless reconnect in the background.
 pub(super) fn longest_pending_connect(Case { round, evidence }: Case) -> Option<Duration> {

@@ -44,9 +44,8 @@ pub(crate) struct Recording {
     pub(in crate::drill) demand: Demand,
     pub(in crate::drill) effect: Effect,
     pub(in crate::drill) complication: Option<Complication>,
-    /// Whether `--kinds` has asked for this round.
     #[serde(default)]
-    pub(in crate::drill) is_named: bool,
+    pub(in crate::drill) is_selected_by_kinds: bool,
     /// They include the extra time of a grace period.
     pub(crate) limits: Limits,
     pub(in crate::drill) grace: Option<Grace>,
@@ -82,6 +81,9 @@ pub(in crate::drill) struct Observations {
     pub(in crate::drill) failed_check: Option<FailedCheck>,
     /// A check that has not had a run that counts.
     pub(in crate::drill) awaited_check: Option<CheckKind>,
+    /// Whether the request that drill started just before the heal has written nothing to etcd.
+    #[serde(default)]
+    pub(in crate::drill) lacks_write: bool,
     #[serde(skip)]
     pub(in crate::drill) notes: Vec<Note>,
 }
@@ -170,7 +172,8 @@ impl<'a> Case<'a> {
             .or_else(|| doubts::about_successes(self))
             .or_else(|| Some(causes::explain_lapse(self, rules::not_reconnected(self)?)))
             .or_else(|| doubts::about_missing_parts(self))
-            .or_else(|| doubts::about_catching_up(self))
+            .or_else(|| catch_up::unproven(self))
+            .or_else(|| catch_up::missed_first_write(self.round))
             .unwrap_or_else(|| self.pass())
     }
 

@@ -85,7 +85,7 @@ fn is_recovery_undecided(case @ Case { round, evidence }: Case) -> bool {
         && have_stopped(&relapses, QUIET, streak.last);
 
     let has_time = trace.pauses.unpaused(fault.ended(), fault.end) <= round.limits.for_recovery();
-    let lacks_watch = doubts::has_lost_watch_on_shared_cluster(case) || catch_up::is_undecided(round);
+    let lacks_watch = doubts::has_lost_watch_on_shared_cluster(case) || catch_up::is_undecided(case);
     let awaits_watch = has_time && round.demand == Demand::Recovery && lacks_watch;
     let awaits_data = rules::first_data_after(case, rules::end_of_errors(case)).is_none();
     let awaits_reply = rules::stalls_after_heal(case).iter().any(|stall| stall.is_open);

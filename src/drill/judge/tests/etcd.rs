@@ -33,7 +33,7 @@ pub(super) fn unaware(kind: &str) -> Case {
         demand: plan.demand,
         effect: plan.effect(),
         complication: plan.complication(),
-        is_named: false,
+        is_selected_by_kinds: false,
         grace: None,
         limits: case.limits,
         pace: case.pace(),

@@ -94,9 +94,14 @@ fn an_open_watch_needs_events_after_a_restore_and_a_busy_one_after_a_compaction(
     check(vec![
         ("restored", with_events("restore", 0..END), Passed, "recovered"),
         ("quiet after a restore", with_events("restore", 0..0), Untested, "no events"),
-        ("compacted", with_events("long-outage", 0..END), Passed, "recovered"),
+        ("compacted", with_events("long-outage", 0..END).operation(9000, Some(12_100)), Passed, "recovered"),
         ("cancelled", with_events("long-outage", 0..2000), Untested, "no events"),
-        ("one earlier event", with_events("long-outage", 1000..1001), Skipped, "missed changes"),
+        (
+            "one earlier event",
+            with_events("long-outage", 1000..1001).operation(9000, Some(12_100)),
+            Passed,
+            "recovered",
+        ),
     ]);
     assert!(with_events("restore", 0..0).recording_at(16_900).is_undecided());
     assert!(!with_events("restore", 0..0).recording_at(17_100).is_undecided());
@@ -106,20 +111,21 @@ fn an_open_watch_needs_events_after_a_restore_and_a_busy_one_after_a_compaction(
 #[test]
 fn a_round_does_not_pass_unless_the_requests_show_that_the_service_has_caught_up() {
     for kind in ["long-outage", "start-alone"] {
-        let writes = || with_counters(with_events(kind, 0..END), |at, member| member.puts = at);
-        let quiet = || with_events(kind, 0..0);
-        let v2 = || with_counters(quiet(), |_, member| member.has_v2_client = true);
+        let writes = |events| with(with_events(kind, events), |etcd| etcd.is_selected_by_kinds = true);
+        let reads = |events| with(writes(events), |etcd| etcd.seen.lacks_write = true);
+        let grace = Grace { from: ms(11_000), until: Some(ms(15_000)), ..Grace::default() };
+        let missed = "missed changes";
         check(vec![
-            ("waits for its write", writes().operation(9000, Some(12_100)), Passed, "recovered"),
-            ("gives up", writes().operation(9000, Some(12_050)), Skipped, "missed changes"),
-            ("writes after the heal", writes().operation(12_010, Some(12_100)), Skipped, "missed changes"),
-            ("waits, but writes nothing", quiet().operation(9000, Some(12_100)), Skipped, "missed changes"),
-            ("the service writes its own keys", with_events(kind, 0..END), Passed, "recovered"),
-            ("the same with a health page", with_events(kind, 0..END).lines(2000..12_000), Skipped, "missed changes"),
-            ("named", with(quiet(), |etcd| etcd.is_named = true), Untested, "missed changes"),
-            ("no watch", with(quiet(), |etcd| etcd.before.counts.watches = 0), Passed, "recovered"),
-            ("v2", v2().operation(9000, Some(12_100)), Passed, "recovered"),
-            ("v2 without a wait", v2(), Skipped, "missed changes"),
+            ("waits for its write", writes(0..END).operation(9000, Some(12_100)), Passed, "recovered"),
+            ("gives up", writes(0..END).operation(9000, Some(12_050)), Untested, missed),
+            ("writes after the heal", writes(0..END).operation(12_010, Some(12_100)), Untested, missed),
+            ("waits, but writes nothing", reads(0..0).operation(9000, Some(12_100)), Untested, missed),
+            ("the service writes its own keys", reads(0..END), Skipped, missed),
+            ("the same with a health page", reads(0..END).lines(2000..12_000), Untested, missed),
+            ("a default round", with(reads(0..0), |etcd| etcd.is_selected_by_kinds = false), Skipped, missed),
+            ("--allow-offline", reads(0..0).with(|case| case.limits.allows_offline = true), Skipped, missed),
+            ("no watch", with(reads(0..0), |etcd| etcd.before.counts.watches = 0), Passed, "recovered"),
+            ("exits", exits(with(reads(0..0), |etcd| etcd.grace = Some(grace)), 11_500), Passed, "after a restart"),
         ]);
     }
 }
@@ -132,7 +138,7 @@ fn a_watch_that_etcd_has_cancelled_must_be_replaced() {
             let [requests, others] = at.checked_sub(12_000).map_or([0, 0], |since| count(since / 1000));
             *member = Watches { open: watches, requests, responses: requests + others + member.events, ..*member };
         });
-        with(case, |etcd| etcd.before.counts.watches = watches)
+        with(case, |etcd| etcd.before.counts.watches = watches).operation(9000, Some(12_100))
     };
     check(vec![
         ("replaced", round(1, |_| [2, 1]), Passed, "recovered"),
@@ -143,4 +149,17 @@ fn a_watch_that_etcd_has_cancelled_must_be_replaced() {
     ]);
     assert!(round(1, |_| [1, 1]).recording_at(16_900).is_undecided());
     assert!(!round(1, |_| [1, 1]).recording_at(17_100).is_undecided());
+}
+
+#[test]
+fn a_start_does_not_pass_if_a_request_has_waited_in_vain_beside_an_open_watch() {
+    let watches_from = |from: u64| {
+        let started = with_grace("start-member-down", 2000, Some(11_000)).ok(7500..END);
+        with_watches(started, |at| [0, (!(2000..from).contains(&at)).into()])
+    };
+    check(vec![
+        ("no first read", watches_from(3000).operation(2100, Some(7100)), Skipped, "missed changes"),
+        ("a slow first read", watches_from(3000).operation(2100, Some(7500)), Passed, "started"),
+        ("a slow start", watches_from(7000).operation(2100, Some(7100)), Passed, "started"),
+    ]);
 }

@@ -7,6 +7,7 @@
 mod baseline;
 mod checks;
 mod history;
+mod missed_write;
 mod starts;
 mod steps;
 mod turn;
@@ -221,6 +222,7 @@ impl Turn<'_, '_> {
             | Outcome::NeverTried(_)
             | Outcome::NotConfirmed(_)
             | Outcome::WatchesMissing(_)
+            | Outcome::NoEvents
             | Outcome::WatchCancelled
             | Outcome::KeysMissing(_)
             | Outcome::Unhealthy(_)

@@ -49,6 +49,7 @@ impl Turn<'_, '_> {
         self.state.forgive_always(self.execution.client);
 
         let log = self.execution.client.log();
+        // The members that only a helper has contacted come last.
         let first_contact = etcd.names().into_iter().min_by_key(|member| {
             let endpoints = etcd.endpoints_of(std::slice::from_ref(member));
             let first = log.sockets.first_contact(&endpoints).unwrap_or(Duration::MAX);

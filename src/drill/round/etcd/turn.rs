@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use super::usage::connected;
 use super::{Executed, Stop, Turn, is_harmless_miss};
 use crate::drill::judge::FaultHistory;
-use crate::drill::judge::etcd::{BeforeFailure, Observations, Recording, WRITE_TIME};
+use crate::drill::judge::etcd::{BeforeFailure, Observations, Recording};
 use crate::drill::spec::{Demand, DrillKind, Effect, Step, Victims};
 use crate::record::{RoundReport, RoundResult};
 
@@ -72,7 +72,12 @@ impl Turn<'_, '_> {
             demand: self.plan.demand,
             effect: self.plan.effect(),
             complication: self.plan.complication(),
-            is_named: self.execution.drill.etcd.as_ref().is_some_and(|options| options.are_plans_named),
+            is_selected_by_kinds: self
+                .execution
+                .drill
+                .etcd
+                .as_ref()
+                .is_some_and(|options| options.is_selected_by_kinds),
             limits: self.execution.drill.limits,
             grace: None,
             pace: self.state.pace,
@@ -94,7 +99,7 @@ impl Turn<'_, '_> {
         Ok(match failure {
             Step::Roll => FaultHistory { active: at, planned_end: completed.max(at + drill.down), ..fault },
             Step::StartUnder(_) => {
-                // The times count from the start of the service, but `--down` from its first contact with a victim.
+                // The times count from the start of the service, but `--down` only from the end of this step.
                 let planned_end = fault.planned_end.max(at + self.usual_start()?.time + drill.limits.for_gaps());
                 FaultHistory { working_since: at, requested: at, active: at, planned_end, ..fault }
             }
@@ -138,18 +143,9 @@ impl Turn<'_, '_> {
         Ok(())
     }
 
-    /// Keeps the pending request, so that the service has to catch up with a write that it has missed.
-    fn keep_missed_write(&mut self) -> Result<()> {
-        self.spare_requests_for(self.execution.drill.limits.timeout);
-        let now = Instant::now();
-        self.execution.wait_for_client(|client| {
-            client.request_running_since().is_none_or(|since| since.min(now).elapsed() > WRITE_TIME)
-        })
-    }
-
     fn end_failure(&mut self, round: &mut Recording) -> Result<(), Stop> {
         if round.complication.is_some() {
-            self.keep_missed_write()?;
+            self.keep_missed_write(round)?;
         }
         let victims = &round.before.roles.members.clone();
         let etcd = self.state.etcd;

@@ -104,6 +104,14 @@ test_a_start_script_that_needs_etcd_is_restarted_and_finds_what_setup_has_made()
 }
 
 # tier: slow
+test_a_start_script_may_overwrite_the_value_for_which_the_request_waits() {
+  request='etcdctl put config $$; until [ "$(curl -s 127.0.0.1:8000)" = $$ ]; do sleep 0.3; done'
+  ends 0 playdead drill --etcd --down 12s --kinds start-alone --request "$request" -- \
+    sh -c 'etcdctl put config initial --command-timeout 2s && exec ./agent.py'
+  says 'ok, after a restart'
+}
+
+# tier: slow
 test_a_service_that_starts_only_once_skips_the_start_rounds_unless_there_are_no_others() {
   once=(sh -c 'mkdir "$PLAYDEAD_WORK/initialized" && exec ./agent.py')
   ends 0 playdead drill --etcd --down 6s --kinds start-member-down,start-alone,all-refused "${agent[@]}" -- "${once[@]}"

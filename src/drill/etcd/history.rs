@@ -1,6 +1,7 @@
 //! Revokes leases, compacts and restores. Each destroys data, so a [`History`] exists only for the private lab.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -12,6 +13,8 @@ use crate::lab::Backup;
 
 /// `playdead`, in base64. Writing it advances the revision.
 const FILLER_KEY: &str = "cGxheWRlYWQ=";
+/// A zero byte, in base64. As both ends of a range, it selects every key.
+const ALL_KEYS: &str = "AA==";
 /// The writes after a restore must not bring the revision back to one that the service has seen.
 const LOST_REVISIONS: usize = 500;
 
@@ -101,6 +104,28 @@ impl<'a> History<'a> {
         environment.insert(ETCDCTL_ENDPOINTS.into(), self.etcd.endpoints_without(&self.etcd.names()[1..]));
         self.backup()?.save(&environment)?;
         self.advance(LOST_REVISIONS).map(drop)
+    }
+
+    pub(in crate::drill) fn revision(&self) -> Result<i64> {
+        let reply = self.request("/v3/kv/range", &json!({ "key": FILLER_KEY }))?;
+        number(&reply["header"]["revision"]).context("a reply has no revision")
+    }
+
+    /// Whether a key that was written in these revisions has another value now.
+    pub(in crate::drill) fn is_overwritten(&self, revisions: &RangeInclusive<i64>) -> Result<bool> {
+        let query = json!({
+            "key": ALL_KEYS,
+            "range_end": ALL_KEYS,
+            "min_mod_revision": revisions.start(),
+            "revision": revisions.end(),
+        });
+        for written in self.request("/v3/kv/range", &query)?["kvs"].as_array().into_iter().flatten() {
+            let current = self.request("/v3/kv/range", &json!({ "key": written["key"] }))?;
+            if current["kvs"][0]["value"] != written["value"] {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Leaves no key behind. Returns the new revision.

@@ -17,10 +17,13 @@ pub(in crate::drill) const WRITE_TIME: Duration = Duration::from_secs(1);
 const READ_TIME: Duration = Duration::from_secs(3);
 
 impl Recording {
-    /// Whether a watch misses writes in this round, and cannot simply resume.
-    pub(in crate::drill) fn must_catch_up(&self) -> bool {
-        let is_cut_off = self.complication.is_some() && self.demand == Demand::Recovery && !self.effect.is_real();
-        is_cut_off && self.before.counts.watches > 0
+    /// Whether the service is cut off from a cluster that accepts writes, and cannot simply resume afterwards.
+    pub(in crate::drill) fn misses_writes(&self) -> bool {
+        self.complication.is_some() && self.demand == Demand::Recovery && !self.effect.is_real()
+    }
+
+    fn must_catch_up(&self) -> bool {
+        self.misses_writes() && self.before.counts.watches > 0
     }
 }
 

@@ -8,7 +8,10 @@ use crate::drill::judge::etcd::{Grace, MAX_TTL};
 use crate::record::outcome::{Note, Outcome};
 
 impl<'b> Turn<'_, 'b> {
-    fn with_history<T: Send>(&mut self, work: impl FnOnce(&History<'b>) -> Result<T> + Send) -> Result<T, Stop> {
+    pub(super) fn with_history<T: Send>(
+        &mut self,
+        work: impl FnOnce(&History<'b>) -> Result<T> + Send,
+    ) -> Result<T, Stop> {
         let history = History::of(self.state.etcd)?;
         let result = self.execution.while_polling(|| Ok(work(&history)))?;
         result.map_err(|error| Outcome::NotStaged(format!("{error:#}")).into())

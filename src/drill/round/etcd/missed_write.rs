@@ -1,10 +1,12 @@
 //! Lets the user's request write a key that the service misses. drill itself never writes the service's keys.
 
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::Turn;
+use super::{Stop, Turn};
+use crate::drill::etcd::History;
 use crate::drill::judge::etcd::{Recording, WRITE_TIME};
 
 /// How long a request may take to write on a busy machine.
@@ -12,15 +14,48 @@ const MAX_WRITE_TIME: Duration = Duration::from_secs(4);
 
 impl Turn<'_, '_> {
     /// Keeps a request pending through the heal, so that the service has to catch up with its write.
-    pub(super) fn keep_missed_write(&mut self, round: &mut Recording) -> Result<()> {
+    ///
+    /// Returns the revisions of that write, if a start script may overwrite it and drill can read the keys.
+    pub(super) fn keep_missed_write(&mut self, round: &mut Recording) -> Result<Option<RangeInclusive<i64>>, Stop> {
         self.spare_requests_for(self.execution.drill.limits.timeout);
-        if round.must_catch_up() {
+        let mut before = None;
+        if round.misses_writes() {
+            if self.plan.starts_service() && self.state.etcd.is_private() {
+                before = Some(self.with_history(History::revision)?);
+            }
             round.seen.lacks_write = !self.does_new_request_write()?;
         }
         let now = Instant::now();
         self.execution.wait_for_client(|client| {
             client.request_running_since().is_none_or(|since| since.min(now).elapsed() > WRITE_TIME)
-        })
+        })?;
+
+        let Some(before) = before else { return Ok(None) };
+        Ok(Some(before + 1..=self.with_history(History::revision)?))
+    }
+
+    /// A start script that creates the service's keys after the heal replaces the value for which the request waits.
+    pub(super) fn abandon_request_if_overwritten(
+        &mut self,
+        revisions: &RangeInclusive<i64>,
+        round: &Recording,
+    ) -> Result<()> {
+        let healed = self.execution.client.log().start + round.fault.recovery_start();
+        let mut is_overwritten = false;
+        while healed.elapsed() < round.limits.for_recovery() {
+            // A request that has changed its own key gets this time to finish.
+            self.observe_for(if is_overwritten { MAX_WRITE_TIME } else { WRITE_TIME })?;
+            if self.execution.client.request_running_since().is_none_or(|since| since > healed) {
+                break;
+            }
+            if is_overwritten {
+                self.execution.client.abandon_requests();
+                break;
+            }
+            // The query fails if the service has compacted those revisions.
+            is_overwritten = self.with_history(|history| history.is_overwritten(revisions)).unwrap_or(false);
+        }
+        Ok(())
     }
 
     /// The write of an older request could not be told from the service's last write before the outage.
@@ -35,8 +70,7 @@ impl Turn<'_, '_> {
 
         let deadline = self.execution.client.now() + every + MAX_WRITE_TIME;
         while self.execution.client.now() < deadline {
-            let next = self.execution.client.now() + WRITE_TIME;
-            self.execution.wait(|_, now| now > next)?;
+            self.observe_for(WRITE_TIME)?;
             if self.count_puts()? > Some(before) {
                 return Ok(true);
             }

@@ -63,8 +63,7 @@ impl Turn<'_, '_> {
     }
 
     fn is_old_run_alive(&mut self) -> Result<bool> {
-        let end = self.execution.client.now() + self.state.pace.stall();
-        self.execution.wait(|_, now| now > end)?;
+        self.observe_for(self.state.pace.stall())?;
         Ok(self.execution.client.log().sockets.has_peer_answered())
     }
 

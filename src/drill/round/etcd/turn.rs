@@ -27,7 +27,11 @@ impl Turn<'_, '_> {
 
         let mut round = self.begin_failure(before, working_since)?;
         self.hold_failure(&mut round)?;
+        let missed_write = if round.complication.is_some() { self.keep_missed_write(&mut round)? } else { None };
         self.end_failure(&mut round)?;
+        if let Some(revisions) = missed_write {
+            self.abandon_request_if_overwritten(&revisions, &round)?;
+        }
         self.await_recovery(&mut round)?;
         if !prints_error_words_normally {
             round.fault.missed_error.clone_from(&self.execution.client.log().missed_error);
@@ -144,9 +148,6 @@ impl Turn<'_, '_> {
     }
 
     fn end_failure(&mut self, round: &mut Recording) -> Result<(), Stop> {
-        if round.complication.is_some() {
-            self.keep_missed_write(round)?;
-        }
         let victims = &round.before.roles.members.clone();
         let etcd = self.state.etcd;
         let ended = self.execution.client.log().sockets.ended_connections();
@@ -208,10 +209,14 @@ impl Turn<'_, '_> {
         }
     }
 
+    pub(super) fn observe_for(&mut self, time: Duration) -> Result<()> {
+        let end = self.execution.client.now() + time;
+        self.execution.wait(|_, now| now > end)
+    }
+
     fn observe_until_decided(&mut self, round: &mut Recording) -> Result<()> {
         loop {
-            let next = self.execution.client.now() + JUDGE_INTERVAL;
-            self.execution.wait(|_, now| now >= next)?;
+            self.observe_for(JUDGE_INTERVAL)?;
             if round.effect.is_real() {
                 self.follow_cluster(round);
             }

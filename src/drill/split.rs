@@ -8,6 +8,10 @@ use super::spec::{Drill, DrillKind, EtcdOptions, Plan, Victims};
 /// The turns of a round for a service that uses every member of the private lab.
 const MAX_TURNS: usize = 3;
 
+/// A round ends with its first failed turn. Few services fail `dead-process`, so it usually takes much longer than the
+/// other rounds with turns.
+const DEAD_PROCESS_COST: usize = 5;
+
 /// Before a start round, drill watches the old run for late damage, and measures a start without a fault.
 const START_COST: usize = 2;
 
@@ -54,8 +58,7 @@ fn split_plans(plans: &[&'static Plan], jobs: usize) -> Vec<Vec<&'static Plan>> 
 
 fn cost(plan: &Plan) -> usize {
     if plan.victims == Victims::InUse && plan.fault_kind() == Some(DrillKind::DeadProcess) {
-        // A round ends with its first failed turn, and few services fail this one. So it usually takes longest.
-        MAX_TURNS + 1
+        DEAD_PROCESS_COST
     } else if plan.victims == Victims::InUse {
         MAX_TURNS
     } else if plan.starts_service() {

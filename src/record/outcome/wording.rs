@@ -48,6 +48,7 @@ impl Wording {
 }
 
 impl Outcome {
+    #[expect(clippy::too_many_lines, reason = "a table with one arm for each outcome")]
     pub(in crate::record) fn wording(&self, victims: &str) -> Wording {
         match self {
             Self::Worked => summary(""),

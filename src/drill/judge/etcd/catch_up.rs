@@ -51,8 +51,8 @@ pub(super) fn lacks_events(round: &Recording) -> bool {
 /// Whether etcd has cancelled a watch at a compacted revision, and the service has not replaced it.
 ///
 /// A cancellation is a message that is neither a reply nor an event. It follows its request within 100 ms, so the next
-/// reading shows how many of the requested watches have survived. It is enough that all have survived once, because later
-/// progress notifications also look like cancellations.
+/// reading shows how many of the requested watches have survived. It is enough that all have survived once, because
+/// later progress notifications also look like cancellations.
 pub(super) fn has_cancelled_watch(round: &Recording) -> bool {
     if round.complication != Some(Complication::Compaction) {
         return false;

@@ -3,6 +3,7 @@
 //!
 //! `warm_up` waits for a steady cluster and a working service, `turn` records one failure, and `steps` acts on the
 //! members. `history` has the steps on etcd's data, and `starts` those that restart the service.
+//! `missed_write` keeps a request waiting through the heal.
 
 mod baseline;
 mod checks;

@@ -1,5 +1,6 @@
 //! Records one failure: begins it, holds it, ends it and waits for the recovery. The judge sees only the recording.
 
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -29,10 +30,7 @@ impl Turn<'_, '_> {
         self.hold_failure(&mut round)?;
         let missed_write = if round.complication.is_some() { self.keep_missed_write(&mut round)? } else { None };
         self.end_failure(&mut round)?;
-        if let Some(revisions) = missed_write {
-            self.abandon_request_if_overwritten(&revisions, &round)?;
-        }
-        self.await_recovery(&mut round)?;
+        self.await_recovery(&mut round, missed_write)?;
         if !prints_error_words_normally {
             round.fault.missed_error.clone_from(&self.execution.client.log().missed_error);
         }
@@ -179,9 +177,12 @@ impl Turn<'_, '_> {
         Ok(())
     }
 
-    fn await_recovery(&mut self, round: &mut Recording) -> Result<()> {
+    fn await_recovery(&mut self, round: &mut Recording, missed_write: Option<RangeInclusive<i64>>) -> Result<()> {
         self.execution.phase("healed; waiting for recovery");
         self.spare_requests_for(round.limits.for_recovery() + JUDGE_INTERVAL * 2);
+        if let Some(revisions) = missed_write {
+            self.abandon_request_if_overwritten(&revisions, round)?;
+        }
 
         let unchecked_failure = round.seen.awaited_check;
         self.observe_until_decided(round)?;

@@ -151,6 +151,7 @@ test_a_held_fault_leaves_the_cgroup_to_a_fault_without_a_holder() {
   before=$(cgroup_of a)
   playdead dead-process 127.0.0.1:7010 --proto tcp --name lasting
   hold dead-process 127.0.0.1:7010 --proto udp
+  hears_nothing b a
   release 0
   [[ $(cgroup_of a) == *playdead-scope-pid-* ]]
   playdead heal lasting

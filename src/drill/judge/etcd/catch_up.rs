@@ -77,9 +77,8 @@ pub(super) fn has_cancelled_watch(round: &Recording) -> bool {
 ///
 /// It is never a pass. But it fails the drill only if the user has asked for the round and can write a better request.
 /// A service such as Patroni is the only writer of its keys, so its request has no write to wait for.
-pub(super) fn unproven(Case { round, evidence }: Case) -> Option<Outcome> {
-    let has_restarted = round.grace.is_some() && evidence.exit().is_some();
-    if !round.must_catch_up() || has_restarted || has_request_waited_for_write(round) {
+pub(super) fn unproven(case @ Case { round, .. }: Case) -> Option<Outcome> {
+    if !round.must_catch_up() || case.has_restarted() || has_request_waited_for_write(round) {
         return None;
     }
     let is_only_writer = may_be_only_writer(round) && has_events_since_outage(round);

@@ -177,9 +177,14 @@ impl<'a> Case<'a> {
             .unwrap_or_else(|| self.pass())
     }
 
+    /// Call this only after `rules::exited`, which has failed any exit that was not allowed.
+    fn has_restarted(self) -> bool {
+        self.round.grace.is_some() && self.evidence.exit().is_some()
+    }
+
     fn pass(self) -> Outcome {
         let is_start = self.round.is_start();
-        if self.round.grace.is_some() && self.evidence.exit().is_some() {
+        if self.has_restarted() {
             return Outcome::Restarted { is_start };
         }
         if self.round.demand == Demand::Recovery {

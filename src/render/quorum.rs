@@ -45,6 +45,7 @@ fn view_document(view: &View) -> Value {
         "leader": view.answer.leader,
         "term": view.answer.term,
         "voter": view.is_voter(),
+        "alarms": view.answer.alarms,
     })
 }
 

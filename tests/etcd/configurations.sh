@@ -126,12 +126,44 @@ test_a_member_of_another_cluster_is_not_taken_for_a_removed_one() {
   nodes 3 'check = "etcd"'
   for i in 1 2; do start_etcd $i 2; done
   start_etcd 3 3 --initial-cluster m3=http://10.0.0.3:2380
-  becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
-  ends 3 scenario 'wait.quorum = "all"' 'fault = "dead-process n3:2379 --node n3"' 'expect.quorum = "all"'
+  becomes "n1:yes/yes n2:yes/yes n3:yes/unknown"
+  ends 3 playdead quorum --nodes nodes.toml --wait 1ms
+  says "not in the same cluster as node n1"
+  ends 3 scenario 'wait = { quorum = "n1,n2", live = "n3" }' 'fault = "dead-process n3:2379 --node n3"' 'expect.quorum = "all"'
   says "n3 has no quorum"
   for i in 1 2; do signal KILL $i; done
   becomes "n1:no/no n2:no/no n3:yes/yes"
   ends 3 playdead quorum --nodes nodes.toml --wait 1ms
+}
+
+# separate_clusters_have_no_quorum REASON
+separate_clusters_have_no_quorum() {
+  nodes 3 'check = "etcd"'
+  each_has_the_reason() {
+    playdead quorum --nodes nodes.toml --json | jq -e --arg why "$1" '[.views[].quorum.why | test($why)] | all'
+  }
+  eventually each_has_the_reason "$1"
+  ends 3 playdead quorum --nodes nodes.toml --wait 1ms
+  ends 3 scenario 'wait = { steady = "1ms", within = "1s" }'
+  ends 3 scenario 'expect.no-quorum = "all"'
+}
+
+# Debian's package starts etcd like this.
+test_members_with_the_default_settings_are_not_one_cluster() {
+  hosts 3
+  for i in 1 2 3; do
+    spawn $i etcd etcd --data-dir /run/m$i --listen-client-urls http://0.0.0.0:2379 \
+      --advertise-client-urls http://10.0.0.$i:2379
+  done
+  separate_clusters_have_no_quorum "the same member id"
+}
+
+# tier: slow
+test_members_that_each_formed_a_cluster_have_no_quorum_with_or_without_the_gateway() {
+  hosts 3
+  for i in 1 2; do start_etcd $i 3 --initial-cluster m$i=http://10.0.0.$i:2380; done
+  start_etcd 3 3 --initial-cluster m3=http://10.0.0.3:2380 --enable-grpc-gateway=false
+  separate_clusters_have_no_quorum "not in the same cluster"
 }
 
 waiting_ends_when_a_late_member_starts_or_is_removed() {

@@ -38,6 +38,7 @@ runs_out_of_space() {
   nodes 3 'check = "etcd"'
   for i in 1 2 3; do start_etcd $i 3 --quota-backend-bytes 1000000 "${@:2}"; done
   becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
+  jq -e '.views[0].alarms == []' /run/health.json
   ends 0 storm --nodes nodes.toml --quiet-end 60s -- sh -c "$until_healed"
 
   fill='until head -c 300000 /dev/zero | etcdctl --endpoints 10.0.0.1:2379 put k 2>&1 | grep -q "space exceeded"; do :; done'
@@ -45,6 +46,9 @@ runs_out_of_space() {
   says "FAILED step" "n1 rejects writes (alarm $1)"
   # An alarm does not affect the quorum.
   becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
+  jq -e --arg alarm "$1" '.views[0].alarms == [$alarm]' /run/health.json
+  ends 0 playdead quorum etcd://10.0.0.1:2379 --wait 60s
+  says "the cluster rejects writes (alarm $1)"
 }
 
 # tier: slow

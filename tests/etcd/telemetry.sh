@@ -119,7 +119,7 @@ END
   becomes "$old:unknown/unknown"
   becomes "n$other:yes/yes"
   ends 3 playdead quorum --nodes nodes.toml --wait 1ms
-  says "the same member also answers for node n$other"
+  says "node n$other reports the same member id"
 }
 
 # etcd answers a check through a gRPC connection to its own client port.

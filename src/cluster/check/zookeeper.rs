@@ -40,6 +40,8 @@ fn parse(name: &str, response: &str) -> Answer {
             let zxid = field("Zxid:").and_then(|zxid| u64::from_str_radix(zxid.trim_start_matches("0x"), 16).ok());
             return Answer {
                 id: Some(name.to_owned()),
+                // An ensemble has no id, but a standalone server is not part of one.
+                cluster_id: Some(if mode == "standalone" { format!("standalone {name}") } else { "ensemble".into() }),
                 // Followers do not report their leader.
                 leader: matches!(mode, "leader" | "standalone").then(|| name.to_owned()),
                 // The upper half of a zxid is the epoch.
@@ -70,6 +72,8 @@ mod tests {
             assert_eq!((answer.quorum, answer.term), (Quorum::Yes, Some(3)));
             assert_eq!((answer.leader.as_deref(), answer.voter), (leader, Some(voter)));
         }
+        assert_eq!(answer("leader").cluster_id, answer("observer").cluster_id);
+        assert_ne!(answer("leader").cluster_id, answer("standalone").cluster_id);
         assert!(matches!(answer("read-only").quorum, Quorum::No(_)));
         assert!(matches!(answer("other").quorum, Quorum::Unknown(_)));
     }

@@ -1,5 +1,6 @@
 //! Corrects the answer of one member by the answers of the others. This module does no I/O.
 
+use super::identity::same_id_reason;
 use crate::cluster::check::{Answer, Check, Evidence, Live, Quorum};
 use crate::cluster::node::Node;
 use crate::cluster::view::View;
@@ -11,8 +12,10 @@ pub(super) fn discard_forwarded_answers(views: &mut [View], nodes: &[Node]) {
     for view in views.iter_mut().filter(|view| view.answer.id.is_some() && !has_server(&view.node)) {
         if let Some(other) = reported.iter().find(|other| other.node != view.node && other.answer.id == view.answer.id)
         {
-            let reason = format!("the same member also answers for node {}; check client-port", other.node);
-            view.answer = Answer { evidence: view.answer.evidence, ..Answer::unknown(reason) };
+            // Without its cluster id, a member of another cluster would look like a removed one.
+            let cluster_id = view.answer.cluster_id.take();
+            let unknown = Answer::unknown(same_id_reason(&other.node));
+            view.answer = Answer { evidence: view.answer.evidence, cluster_id, ..unknown };
         }
     }
 }

@@ -8,6 +8,7 @@ mod command;
 mod cross_check;
 mod deadlock;
 mod etcd_member;
+mod identity;
 mod member;
 mod membership;
 mod monitor;

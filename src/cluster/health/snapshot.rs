@@ -7,9 +7,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::cross_check::{discard_cached_quorums, discard_dead_leaders};
+use super::identity::discard_separate_clusters;
 use crate::cluster::check::Answer;
 use crate::cluster::node::Node;
 use crate::cluster::view::View;
+use crate::fault::joined;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Snapshot {
@@ -27,6 +29,7 @@ impl Snapshot {
         took: Duration,
         remember_voter: impl Fn(&str, Option<bool>) -> Option<bool>,
     ) -> Self {
+        discard_separate_clusters(&mut views, nodes);
         let reported = views.clone();
         let listed_non_voters = reported.iter().flat_map(|view| &view.answer.non_voters);
         let listed_non_voters: Vec<_> =
@@ -119,11 +122,19 @@ impl Snapshot {
         if !through.is_empty() {
             let leader = self.leader().map(|leader| format!("; the leader is {leader}")).unwrap_or_default();
             let term = self.term().map(|term| format!(", term {term}")).unwrap_or_default();
-            return format!("quorum through {through}{leader}{term}");
+            return format!("quorum through {through}{leader}{term}{}", self.alarm_suffix());
         }
         let voters: Vec<_> = self.views.iter().filter(|view| view.is_voter()).collect();
         let is_certain = !voters.is_empty() && voters.iter().all(|view| view.quorum().is_some());
         if is_certain { "no quorum through any member" } else { "quorum unknown" }.into()
+    }
+
+    fn alarm_suffix(&self) -> String {
+        let alarms: BTreeSet<_> = self.views.iter().flat_map(|view| &view.answer.alarms).collect();
+        if alarms.is_empty() {
+            return String::new();
+        }
+        format!("; the cluster rejects writes (alarm {})", joined(alarms, ", "))
     }
 }
 

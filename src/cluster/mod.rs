@@ -7,6 +7,7 @@ mod agent;
 mod alias;
 mod bystander;
 mod check;
+mod etcd_endpoints;
 mod export;
 mod group;
 mod health;
@@ -27,6 +28,7 @@ pub(crate) use agent::{check_from_agent, wait_for_lab, wait_for_lab_with};
 pub(crate) use alias::Aliases;
 pub(crate) use check::etcd_usage::{Lease, Watches};
 pub(crate) use check::{Access, Check, Credentials, Evidence, Live, Question, Quorum, TlsFiles, TokenCache, get_over};
+pub(crate) use etcd_endpoints::{ClientEndpoints, EndpointFinder};
 pub(crate) use export::ExportedCluster;
 pub(crate) use health::{
     EtcdMember, HEALTH_TIMEOUT, HealthQuery, Observer, Role, Snapshot, answer_query, check_health, poll_health,

@@ -24,6 +24,7 @@ testkit::shell_modules!(
     drill_etcd,
     drill_jobs,
     drill_lab,
+    drill_own_cluster,
     drill_rounds,
     follower,
     guide,

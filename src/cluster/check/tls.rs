@@ -3,8 +3,9 @@
 //! The server's certificate must name the node's address, its name or its `server-name`. With `etcd://`, it must name
 //! the host that the member advertises. With `--kube`, it may also name the pod's StatefulSet DNS name or `localhost`.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::{self, Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -49,6 +50,18 @@ impl TlsFiles {
     pub(crate) fn relative_to(self, directory: &Path) -> Self {
         let path = |path: Option<PathBuf>| path.map(|path| directory.join(path));
         Self { cacert: path(self.cacert), cert: path(self.cert), key: path(self.key) }
+    }
+
+    /// The paths are absolute, because a script may change its directory.
+    pub(crate) fn etcdctl_variables(&self) -> BTreeMap<String, String> {
+        let Self { cacert, cert, key } = self;
+        let mut variables = BTreeMap::new();
+        for (name, file) in [("ETCDCTL_CACERT", cacert), ("ETCDCTL_CERT", cert), ("ETCDCTL_KEY", key)] {
+            if let Some(Ok(file)) = file.as_ref().map(path::absolute) {
+                variables.insert(name.into(), file.display().to_string());
+            }
+        }
+        variables
     }
 
     /// Reads and validates the files. Returns `None` if there are none.

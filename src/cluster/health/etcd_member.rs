@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde_json::Value;
 
 use super::Observer;
-use crate::cluster::check::etcd::Client;
+use crate::cluster::check::etcd::{Client, Member};
 use crate::cluster::check::etcd_usage::{Lease, Watches, count_puts, count_watches, list_leases};
 use crate::cluster::check::etcd_v2::{self, ExpiringKey};
 use crate::cluster::check::{Endpoint, Evidence, QueryError, first_to_accept};
@@ -26,6 +26,16 @@ impl EtcdMember<'_> {
     /// Sends a request to the JSON gateway.
     pub(crate) fn post(&self, path: &str, body: &Value) -> Result<Value> {
         self.query(|endpoint| Client::new(endpoint).request(path, body))
+    }
+
+    /// The member's own entry in the member list. Only the id is set if the list cannot be read.
+    pub(crate) fn list_entry(&self) -> Result<Member> {
+        self.query(|endpoint| {
+            let mut client = Client::new(endpoint);
+            let id = client.status()?.id;
+            let entry = client.members(&id).unwrap_or_default().into_iter().find(|member| member.id == id);
+            Ok(entry.unwrap_or(Member { id, ..Member::default() }))
+        })
     }
 
     pub(crate) fn watches(&self) -> Result<Watches> {
@@ -66,8 +76,14 @@ impl EtcdMember<'_> {
             None => cluster.target(&node.name)?,
         };
         let access = cluster.access(&node.name)?;
+        let mut addresses = node.client_addresses();
+        if observer.is_none()
+            && let Some(loopback) = node.port_evidence.client_loopback.zip(node.client_port)
+        {
+            addresses.push(loopback.into());
+        }
         let reply = from.ns.run(|| {
-            let address = first_to_accept(&node.client_addresses(), timeout)?;
+            let address = first_to_accept(&addresses, timeout)?;
             let evidence = if may_log_in { Evidence::Active } else { Evidence::Passive };
             send(&Endpoint { name: &node.name, address, access: &access, timeout, server_ns: None, evidence })
         })?;

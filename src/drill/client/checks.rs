@@ -55,7 +55,10 @@ impl Check {
     }
 
     pub(super) fn poll(&mut self, launcher: &mut Launcher, log: &Arc<Mutex<Log>>) -> Result<()> {
-        if let Some(run) = self.take_ended_run()? {
+        let ended = self.take_ended_run()?;
+        if launcher.take_conflict(&self.command) {
+            self.running = None;
+        } else if let Some(run) = ended {
             lock(log).write(self.kind.option(), run.failure.as_deref().unwrap_or("ok"));
             self.runs.push(run);
         }

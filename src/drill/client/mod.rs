@@ -7,6 +7,7 @@ mod messages;
 mod output;
 mod process;
 mod requests;
+mod tls_variables;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -21,8 +22,10 @@ pub(super) use self::messages::Messages;
 use self::process::{Launcher, Party, Process};
 pub(super) use self::requests::Overlap;
 use self::requests::Requests;
+use self::tls_variables::TlsVariables;
 use crate::cleanup::cancel::CancelToken;
 use crate::drill::context::RoundContext;
+use crate::drill::etcd::Etcd;
 use crate::drill::judge::Observed;
 use crate::drill::spec::{Drill, Judge, Patterns};
 use crate::id::ProcessId;
@@ -62,6 +65,10 @@ pub(super) struct Client {
     is_supervised: bool,
     /// Whether drill restarts the service because a round of `--etcd` is in its grace period.
     pub(super) may_exit: bool,
+    /// Whether the round without a fault is still going on, in which the service may start from the beginning.
+    pub(super) is_starting: bool,
+    /// The log's judge before any exit has decided it.
+    initial_judge: Option<Judge>,
     next_sample: Instant,
     /// Whether to sample as often as possible, to measure the short connections of a command.
     pub(super) samples_densely: bool,
@@ -84,6 +91,7 @@ impl Client {
             }
             _ => None,
         };
+        let tls_variables = context.setup.etcd.as_ref().map(Etcd::tls_variables).unwrap_or_default();
         let launcher = Launcher {
             template: context.setup.script_template(),
             privilege: context.setup.privilege.clone(),
@@ -92,6 +100,7 @@ impl Client {
             namespace,
             observer,
             healthy_endpoints: context.setup.etcd.as_ref().map(|etcd| etcd.endpoints_without(&[])),
+            tls_variables: Arc::new(Mutex::new(TlsVariables::new(tls_variables))),
             client_id: fastrand::u64(..),
         };
         let start = Instant::now();
@@ -109,6 +118,8 @@ impl Client {
             next_start: Some(start),
             is_supervised: drill.etcd.is_none() || drill.limits.allows_restart,
             may_exit: false,
+            is_starting: true,
+            initial_judge: judge,
             next_sample: start,
             samples_densely: false,
             last_line: None,
@@ -164,6 +175,9 @@ impl Client {
     /// Does whatever is due. No run or request starts between calls.
     pub(super) fn poll(&mut self) -> Result<()> {
         self.poll_process()?;
+        if self.is_starting && self.command.as_ref().is_some_and(|command| self.launcher.take_conflict(command)) {
+            self.start_over()?;
+        }
         if let Some(requests) = &mut self.requests {
             requests.poll(&mut self.launcher, &self.log)?;
         }
@@ -290,7 +304,11 @@ impl Client {
             ensure!(process.started().elapsed() < timeout, "--setup did not end within {timeout:?} (--timeout)");
             ensure!(cancel.sleep(SAMPLE_INTERVAL), "interrupted");
         };
-        if let Some(details) = process.end()?.failure(&Patterns::default(), code == 0) {
+        let printed = process.end()?;
+        if self.launcher.take_conflict(command) {
+            return self.set_up(command, timeout, cancel);
+        }
+        if let Some(details) = printed.failure(&Patterns::default(), code == 0) {
             bail!("--setup failed: exit {code}{details}");
         }
         Ok(())
@@ -308,6 +326,19 @@ impl Client {
         self.log().forget_observations();
         // The wait for the exit is not a pause.
         self.last_poll = self.sample()?;
+        Ok(())
+    }
+
+    /// Returns whether the commands have had such variables until now.
+    pub(super) fn withdraw_tls_variables(&mut self) -> bool {
+        lock(&self.launcher.tls_variables).withdraw()
+    }
+
+    /// Forgets the first run of the service, and starts another.
+    pub(super) fn start_over(&mut self) -> Result<()> {
+        self.stop()?;
+        self.log().judge = self.initial_judge;
+        self.start_again();
         Ok(())
     }
 

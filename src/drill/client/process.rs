@@ -11,6 +11,7 @@ use anyhow::{Context, Result};
 
 use super::log::{Printed, message};
 use super::output;
+use super::tls_variables::TlsVariables;
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{CleanupAction, Guard, Script, StepProcesses};
 use crate::cleanup::job::Job;
@@ -38,6 +39,7 @@ pub(super) struct Launcher {
     pub(super) observer: ObserverHandle,
     /// With `--etcd`, the endpoints that a new check gets.
     pub(super) healthy_endpoints: Option<String>,
+    pub(super) tls_variables: Arc<Mutex<TlsVariables>>,
     /// The value of [`CLIENT_MARKER`].
     pub(super) client_id: u64,
 }
@@ -65,6 +67,11 @@ impl Launcher {
         CleanupAction::EndSteps(marked).execute(None, &CancelToken::new()).map(drop)
     }
 
+    /// Whether the command must start again, because its flags conflict with the [`TlsVariables`].
+    pub(super) fn take_conflict(&self, command: &str) -> bool {
+        lock(&self.tls_variables).take_conflict(command)
+    }
+
     /// `on_line` is as for [`output::read`].
     pub(super) fn spawn(
         &mut self,
@@ -73,6 +80,7 @@ impl Launcher {
         mut on_line: impl FnMut(Stream, &str, bool) + Send + 'static,
     ) -> Result<Process> {
         let mut script = Script { command: command.to_owned(), ..self.template.clone() };
+        script.env.extend(lock(&self.tls_variables).of(command));
         if party == Party::Client {
             script.env.insert(CLIENT_MARKER.into(), self.client_id.to_string());
         }
@@ -114,7 +122,10 @@ impl Launcher {
         let stop = Arc::clone(&stop_reading);
         let lines = Arc::clone(&printed);
         let patterns = self.patterns.clone();
+        let tls_variables = Arc::clone(&self.tls_variables);
+        let command = command.to_owned();
         let on_line = move |stream, line: &str, is_complete| {
+            lock(&tls_variables).read_line(&command, line);
             lock(&lines).add(&patterns, stream, line);
             on_line(stream, line, is_complete);
         };

@@ -92,6 +92,9 @@ impl Requests {
                 Progress::Ended(completion) => self.record(&mut lock(log), operation, completion),
             }
         }
+        if matches!(&self.request, Request::Shell(command) if launcher.take_conflict(command)) {
+            self.abandon_all(log);
+        }
         if Instant::now() < self.next || self.must_wait() {
             return Ok(());
         }

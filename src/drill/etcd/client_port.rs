@@ -83,12 +83,7 @@ impl ClientPort {
             }
         }
 
-        let TlsFiles { cacert, cert, key } = self.client_files();
-        for (name, path) in [("ETCDCTL_CACERT", cacert), ("ETCDCTL_CERT", cert), ("ETCDCTL_KEY", key)] {
-            if let Some(path) = path {
-                variables.insert(name.into(), path.display().to_string());
-            }
-        }
+        variables.extend(self.client_files().etcdctl_variables());
         if self.has_auth {
             variables.insert("ETCDCTL_USER".into(), auth::ROOT.into());
             variables.insert("ETCDCTL_PASSWORD".into(), auth::PASSWORD.into());

@@ -50,6 +50,15 @@ pub(in crate::drill) fn watch_health(etcd: &Etcd, log: &HealthLog, stop: &Cancel
     }
 }
 
+/// A voter whose quorum is unknown usually has a wrong setting, so this adds the reason.
+fn summarize(snapshot: &Snapshot) -> String {
+    let unknown = snapshot.views.iter().find(|view| view.is_voter() && view.quorum().is_none());
+    match unknown {
+        Some(view) => format!("{} ({}: {})", snapshot.summary(), view.node, view.reason().unwrap_or_default()),
+        None => snapshot.summary(),
+    }
+}
+
 impl HealthCheck {
     fn of(start: Instant, snapshot: &Snapshot) -> Self {
         let views = &snapshot.views;
@@ -62,7 +71,7 @@ impl HealthCheck {
             with_quorum: snapshot.with_quorum().into_iter().map(str::to_owned).collect(),
             isolated: isolated.map(|view| view.node.clone()).collect(),
             down: views.iter().filter(|view| view.live() == Some(false)).map(|view| view.node.clone()).collect(),
-            summary: snapshot.summary(),
+            summary: summarize(snapshot),
         }
     }
 

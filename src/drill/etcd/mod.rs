@@ -6,6 +6,7 @@ mod client_port;
 mod health;
 mod history;
 mod lab;
+mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -20,17 +21,16 @@ pub(super) use self::health::{HealthLog, watch_health};
 pub(super) use self::history::{GrantedLease, History, LeaseId};
 pub(crate) use self::lab::LabConditions;
 use self::lab::PrivateLab;
+pub(crate) use self::shared::Vantage;
 use crate::cleanup::guard::{CleanupAction, Script};
 use crate::cleanup::node_action::node_variables;
 use crate::cleanup::verb::Verb;
 use crate::cluster::{
-    Check, Cluster, EtcdCluster, EtcdMember, EtcdRoutes, Evidence, HEALTH_TIMEOUT, Node, Observer, OtherNames,
-    Snapshot, check_health,
+    ClientEndpoints, Cluster, EtcdMember, Evidence, HEALTH_TIMEOUT, Node, Observer, OtherNames, Snapshot, TlsFiles,
+    check_health,
 };
 use crate::drill::spec::{Need, Plan};
-use crate::error::Usage;
-use crate::fault::{Members, PeerSpec, joined};
-use crate::inject::NetnsTarget;
+use crate::fault::{PeerSpec, joined};
 use crate::linux::netlink::sockets::{Ends, abort_connections};
 
 pub(super) const ETCDCTL_ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
@@ -40,7 +40,13 @@ const TLS_HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 const AUTH_SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Etcd {
+    /// The voters.
     members: Vec<Member>,
+    /// The endpoints of the learners, which serve only stale reads.
+    learners: BTreeSet<SocketAddr>,
+    url_port: Option<u16>,
+    /// The certificates for the user's cluster.
+    tls_files: TlsFiles,
     /// The members for health checks.
     checked: Arc<Cluster>,
     /// Where health checks come from. Without one, each member is checked in its own namespace.
@@ -52,8 +58,7 @@ pub(crate) struct Etcd {
 
 struct Member {
     node: Node,
-    /// Where clients reach it. The first is the one that the service is given.
-    endpoints: Vec<SocketAddr>,
+    endpoints: ClientEndpoints,
 }
 
 impl Etcd {
@@ -64,14 +69,8 @@ impl Etcd {
     pub(crate) fn in_private_lab(conditions: &LabConditions) -> Result<(Self, Arc<Cluster>)> {
         let lab = PrivateLab::start(conditions)?;
         let cluster = Arc::new(Cluster::new(lab.nodes()?, OtherNames::Rejected));
-        let members = members_of(cluster.members().cloned())?;
-        let etcd = Self {
-            members,
-            checked: Arc::clone(&cluster),
-            observer: None,
-            lab: Some(lab),
-            has_v2_client: false.into(),
-        };
+        let members = cluster.members().cloned().collect();
+        let etcd = Self { lab: Some(lab), ..Self::new(members, Arc::clone(&cluster), None)? };
         if conditions.has_auth {
             let first = EtcdMember { timeout: AUTH_SETUP_TIMEOUT, ..etcd.member(&etcd.names()[0])? };
             auth::enable(&first).context("cannot enable authentication in the lab")?;
@@ -79,51 +78,28 @@ impl Etcd {
         Ok((etcd, cluster))
     }
 
-    /// The members among the nodes. If one of them is not on this host, all are checked from `observer`, because a
-    /// login to a failing member could hang.
-    pub(crate) fn of_nodes(cluster: &Arc<Cluster>, observer: NetnsTarget) -> Result<Self> {
-        cluster.require_members()?;
-        if let Some(other) = cluster.members().find(|member| member.check != Some(Check::Etcd)) {
-            bail!(Usage(format!(
-                "--etcd needs check = \"etcd\" on every member, but {} has a different check",
-                other.name
-            )));
-        }
-        let mut nodes = Vec::new();
-        for resolved in cluster.resolve(Node::is_member)? {
-            resolved.require_running()?;
-            nodes.push(resolved.node);
-        }
-
-        if nodes.iter().all(Node::is_local) {
-            return Ok(Self {
-                members: members_of(nodes)?,
-                checked: Arc::clone(cluster),
-                observer: None,
-                lab: None,
-                has_v2_client: false.into(),
-            });
-        }
-        Self::seen_from(observer, nodes)
-    }
-
-    /// The members that the one at `contact` lists.
-    pub(crate) fn at_url(contact: &str, observer: NetnsTarget) -> Result<Self> {
-        let listed = EtcdCluster::discover(&observer.ns, contact)?;
-        let nodes = EtcdRoutes::new(&[contact]).nodes(&listed, &listed.select(Members::All)?);
-        Self::seen_from(observer, nodes)
-    }
-
-    fn seen_from(observer: NetnsTarget, nodes: Vec<Node>) -> Result<Self> {
-        let unlocated = nodes.iter().map(|node| Node { location: None, pod: None, ..node.clone() });
-        let checked = Arc::new(Cluster::new(unlocated.collect(), OtherNames::Rejected));
-        Ok(Self {
-            members: members_of(nodes)?,
+    /// Each member is checked in its own namespace, unless there is an `observer`.
+    fn new(nodes: Vec<Node>, checked: Arc<Cluster>, observer: Option<Observer>) -> Result<Self> {
+        let mut etcd = Self {
+            members: Vec::new(),
+            learners: BTreeSet::new(),
+            url_port: None,
+            tls_files: TlsFiles::default(),
             checked,
-            observer: Some(Observer::Namespace(observer)),
+            observer,
             lab: None,
             has_v2_client: false.into(),
-        })
+        };
+        for node in nodes {
+            if node.voter == Some(false) {
+                etcd.learners.extend(node.client_addresses());
+            } else {
+                etcd.members.push(Member::new(node)?);
+            }
+        }
+        ensure!(!etcd.members.is_empty(), "the cluster has no voting members");
+        etcd.members.sort_by(|one, other| one.node.name.cmp(&other.node.name));
+        Ok(etcd)
     }
 
     /// Known only for a private lab.
@@ -135,10 +111,14 @@ impl Etcd {
         self.members.iter().map(|member| member.node.name.clone()).collect()
     }
 
-    /// All endpoints of these members.
+    /// All endpoints of these members. The learners fail only together with all of them.
     pub(super) fn endpoints_of(&self, names: &[String]) -> BTreeSet<SocketAddr> {
         let selected = self.members.iter().filter(|member| names.contains(&member.node.name));
-        selected.flat_map(|member| member.endpoints.iter().copied()).collect()
+        let mut endpoints: BTreeSet<_> = selected.flat_map(|member| member.endpoints.all.iter().copied()).collect();
+        if names.len() == self.members.len() {
+            endpoints.extend(&self.learners);
+        }
+        endpoints
     }
 
     /// The same as the peers of a fault.
@@ -146,8 +126,13 @@ impl Etcd {
         self.endpoints_of(names).iter().filter_map(|endpoint| endpoint.to_string().parse().ok()).collect()
     }
 
+    /// The ports at which a server with an unknown address may be a member.
+    pub(super) fn client_ports(&self) -> BTreeSet<u16> {
+        self.endpoints_of(&self.names()).iter().map(SocketAddr::port).chain(self.url_port).collect()
+    }
+
     pub(super) fn name_at(&self, endpoint: SocketAddr) -> Option<&str> {
-        let member = self.members.iter().find(|member| member.endpoints.contains(&endpoint))?;
+        let member = self.members.iter().find(|member| member.endpoints.all.contains(&endpoint))?;
         Some(&member.node.name)
     }
 
@@ -158,6 +143,11 @@ impl Etcd {
         variables.insert("ETCD_ENDPOINTS".into(), joined(authorities, ","));
         variables.insert(ETCDCTL_ENDPOINTS.into(), self.endpoints_without(&[]));
         variables
+    }
+
+    /// Those of etcdctl's variables for the user's cluster that can conflict with a script's own flags.
+    pub(super) fn tls_variables(&self) -> BTreeMap<String, String> {
+        self.tls_files.etcdctl_variables()
     }
 
     /// The value of `ETCDCTL_ENDPOINTS`. If all members fail it lists them all, because etcdctl takes an empty list for
@@ -174,8 +164,8 @@ impl Etcd {
     /// The `HOST:PORT` that the service is given.
     fn authority(&self, member: &Member) -> String {
         match &self.lab {
-            Some(lab) => lab.client_port.authority(&member.node.name, member.endpoints[0]),
-            None => member.endpoints[0].to_string(),
+            Some(lab) => lab.client_port.authority(&member.node.name, member.endpoints.preferred),
+            None => member.endpoints.authority(),
         }
     }
 
@@ -184,7 +174,8 @@ impl Etcd {
     }
 
     fn check_health(&self) -> Result<Snapshot> {
-        let timeout = if self.is_lab_with_tls() { TLS_HEALTH_TIMEOUT } else { HEALTH_TIMEOUT };
+        let has_tls = self.is_lab_with_tls() || self.tls_files != TlsFiles::default();
+        let timeout = if has_tls { TLS_HEALTH_TIMEOUT } else { HEALTH_TIMEOUT };
         check_health(Evidence::Active, &self.checked, self.observer.as_slice(), timeout)
     }
 
@@ -265,24 +256,17 @@ impl Etcd {
     }
 }
 
-/// Leaves out learners, which serve no clients.
-fn members_of(nodes: impl IntoIterator<Item = Node>) -> Result<Vec<Member>> {
-    let mut members = Vec::new();
-    for node in nodes.into_iter().filter(|node| node.voter != Some(false)) {
+impl Member {
+    fn new(node: Node) -> Result<Self> {
         if let Some(error) = node.listing.as_ref().and_then(|listing| listing.error.as_ref()) {
             bail!("cannot reach the etcd member {}: {error}", node.name);
         }
-        let mut endpoints = node.client_addresses();
-        let port = endpoints.first().map(SocketAddr::port);
-        for endpoint in node.addresses.iter().filter_map(|address| Some(SocketAddr::new(*address, port?))) {
-            if !endpoints.contains(&endpoint) {
-                endpoints.push(endpoint);
-            }
+        let mut addresses = node.client_addresses();
+        if let Some(port) = addresses.first().map(SocketAddr::port) {
+            addresses.extend(node.addresses.iter().map(|address| SocketAddr::new(*address, port)));
         }
-        ensure!(!endpoints.is_empty(), "the etcd member {} has no client address", node.name);
-        endpoints.sort_by_key(|endpoint| (endpoint.is_ipv6(), endpoint.ip().is_loopback()));
-        members.push(Member { node, endpoints });
+        let endpoints = ClientEndpoints::new(&addresses)
+            .with_context(|| format!("the etcd member {} has no client address", node.name))?;
+        Ok(Self { node, endpoints })
     }
-    members.sort_by(|one, other| one.node.name.cmp(&other.node.name));
-    Ok(members)
 }

@@ -28,6 +28,9 @@ pub(in crate::drill) struct Activity {
     /// The positions in `connections` of those that the client has not closed, by inode.
     open: HashMap<Inode, usize>,
     sample_times: Vec<Duration>,
+    /// The [`Sample::other_servers`], each with the last sample that had it.
+    #[serde(default)]
+    pub(super) other_servers: BTreeMap<SocketAddr, Duration>,
     /// See [`Sample::blind_spot`].
     pub(super) blind_spot: Option<String>,
     /// The first [`Sample::outside_scope`].
@@ -111,6 +114,7 @@ impl Activity {
             before: at,
             exchange,
         }));
+        self.other_servers.extend(sample.other_servers.into_iter().map(|server| (server, at)));
         self.blind_spot = sample.blind_spot;
         self.outside_scope = self.outside_scope.take().or(sample.outside_scope);
         self.listening_port = sample.listening_port.or(self.listening_port);

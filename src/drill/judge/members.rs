@@ -141,10 +141,25 @@ impl Activity {
         affected.difference(&served).next().map(|(pid, name)| format!("{name} (pid {pid})"))
     }
 
-    /// An endpoint on one of these ports that is not a peer, and has sent data in this time.
-    pub(super) fn unknown_server(&self, ports: &BTreeSet<u16>, during: &Range<Duration>) -> Option<SocketAddr> {
-        let recent =
-            self.exchanges(Flow::Received).filter(|timed| during.contains(&timed.after) && !timed.exchange.is_peer);
-        recent.map(|timed| timed.exchange.contact.endpoint).find(|endpoint| ports.contains(&endpoint.port()))
+    /// An endpoint on one of these ports that is not a peer, and has had a connection or sent data after `since`. A
+    /// watch without events has only the connection.
+    pub(super) fn unknown_server(&self, ports: &BTreeSet<u16>, since: Duration) -> Option<SocketAddr> {
+        let received = self.exchanges(Flow::Received).filter(|timed| timed.after >= since && !timed.exchange.is_peer);
+        let senders = received.map(|timed| timed.exchange.contact.endpoint);
+        let connected = self.other_servers.iter().filter(|(_, at)| **at >= since).map(|(server, _)| *server);
+        senders.chain(connected).find(|endpoint| ports.contains(&endpoint.port()))
+    }
+
+    /// Whether the client stays connected to these endpoints, as it must for a watch. A v2 client reconnects after each
+    /// event, so a series of connections counts too.
+    pub(in crate::drill) fn stays_connected(&self, endpoints: &BTreeSet<SocketAddr>, since: Duration) -> bool {
+        let mut total = Duration::ZERO;
+        for connection in self.connections.iter().filter(|one| endpoints.contains(&one.last.tcp.remote)) {
+            if connection.closed.is_none() && connection.lifetime() > HANDSHAKE {
+                return true;
+            }
+            total += connection.last_seen.saturating_sub(connection.first_seen.max(since));
+        }
+        total * 3 >= self.last_sample().saturating_sub(since)
     }
 }

@@ -41,6 +41,8 @@ pub(crate) struct Sample {
     pub(crate) exchanges: Vec<Exchange>,
     /// The TCP connections with the peers that the client has not closed.
     pub(crate) connections: Vec<PeerConnection>,
+    /// The other endpoints to which the client has an established connection.
+    pub(crate) other_servers: BTreeSet<SocketAddr>,
     /// Why the exchanges lack short connections and UDP, if they do.
     pub(crate) blind_spot: Option<String>,
     /// The name of a process of the client that the fault's scope no longer includes.
@@ -238,6 +240,10 @@ impl ClientObserver {
         let others = exchanges.iter().filter(|exchange| !exchange.is_peer && exchange.contact.proto == Proto::Tcp);
         self.contacted.extend(others.map(|exchange| exchange.contact.endpoint));
 
+        let all = self.namespaces.iter().flat_map(|namespace| namespace.connections.values());
+        let mut other_servers: BTreeSet<_> = all.filter(|tcp| tcp.is_established()).map(|tcp| tcp.remote).collect();
+        other_servers.retain(|server| !self.peers.contains(*server) && !own_endpoints.contains(server));
+
         let mut names = BTreeMap::new();
         let mut process =
             |pid: &ProcessId| names.entry(*pid).or_insert_with(|| Some((*pid, Stat::of(*pid)?.name))).clone();
@@ -245,6 +251,7 @@ impl ClientObserver {
         let connections = connections.into_iter().map(with_process).collect();
         Ok(Sample {
             exchanges,
+            other_servers,
             blind_spot: self.blind_spot.clone().or_else(|| self.processes.first_departure()),
             outside_scope: self.processes.outside_scope(),
             listening_port: listening_ports.first().copied(),

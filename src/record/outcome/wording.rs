@@ -86,7 +86,7 @@ impl Outcome {
                 .reason(format!("the health checks did not confirm the failure: {health}")),
             Self::NotStaged(error) => summary("drill could not stage the failure").reason(error),
             Self::UnknownAddress(server) => summary("reached an unknown address")
-                .reason(format!("the service received data from {server}, which is not a known address of a member"))
+                .reason(format!("the service was connected to {server}, which is not a known address of a member"))
                 .hint("add that address to its member in a nodes file"),
             Self::NotAffected { .. } => summary("the failure did not affect the service")
                 .reason(format!("the service did not use {victims} during the failure"))
@@ -95,7 +95,7 @@ impl Outcome {
                 summary("answered only from its cache").reason(cache_reason(sign, victims)).hint(WRITE_AND_WAIT)
             }
             Self::WatchesMissing(None) => summary("its watch did not resume")
-                .reason("a watch did not resume, and --request did not notice (--allow-offline accepts that)")
+                .reason("drill saw no watch of the service resume, and --request did not notice (--allow-offline accepts that)")
                 .hint(WRITE_AND_WAIT),
             Self::WatchesMissing(Some(shortage)) => missing(*shortage, "watches")
                 .hint("open every watch again after an error, and make --request test each watch and each worker"),

@@ -6,6 +6,7 @@ import os
 import sys
 import threading
 import time
+from contextlib import suppress
 from http.client import HTTPConnection
 
 import agent
@@ -56,6 +57,42 @@ class Poller(Agent):
 
     def handle(self, error):
         self.etcd.change_member(error)
+
+
+class KeepsConnection(Poller):
+    """Has no watch, but stays connected as if it had one."""
+
+    connection = None
+
+    def poll(self):
+        try:
+            self.connection = self.connection or self.etcd.connect()
+            self.connection.request("GET", "/version")
+            self.connection.getresponse().read()
+        except OSError as error:
+            raise EtcdError(error) from error
+        super().poll()
+
+    def handle(self, error):
+        self.connection = None
+        super().handle(error)
+
+
+class PinsQuietWatch(Poller):
+    """Also has a watch without events at $PINNED, and never opens it again."""
+
+    def hold_lock(self):
+        etcd = Etcd("no-timeout")
+        etcd.members = [os.environ["PINNED"]]
+        with suppress(EtcdError):
+            list(etcd.stream("watch", {"create_request": {"key": agent.encode("quiet")}}))
+        wait_forever()
+
+
+class WatchesLoopback(Agent):
+    def follow_events(self, etcd, after):
+        etcd.members = ["127.0.0.1:2379"]
+        super().follow_events(etcd, after)
 
 
 class ReturnsWithoutTimeout(Poller):

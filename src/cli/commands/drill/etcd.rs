@@ -11,12 +11,13 @@ use anyhow::{Result, bail};
 use super::etcd_report::EtcdSummary;
 use super::run_and_report;
 use crate::cleanup::work::WorkDirectory;
-use crate::cli::args::DrillArgs;
+use crate::cli::args::{DrillArgs, TlsArgs};
 use crate::cli::commands::run::cancel_on_signals;
 use crate::cli::commands::run::dry_run::{self, Heading};
 use crate::cli::selection::Selection;
 use crate::cli::{child, out, privileges};
-use crate::drill::{self, DRILL_NAME, Drill, DrillKind, Etcd, EtcdOptions, Setup};
+use crate::cluster::{Cluster, TlsFiles};
+use crate::drill::{self, DRILL_NAME, Drill, DrillKind, Etcd, EtcdOptions, Setup, Vantage};
 use crate::error::{Missing, Usage};
 use crate::fault::ProgramScope;
 use crate::id::ProcessId;
@@ -91,6 +92,8 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
 
 fn set_up(mut drill: Drill, etcd: Etcd, executor: Executor, privilege: Privilege) -> Result<Setup> {
     drill.request.peers = etcd.peers_of(&etcd.names()).into();
+    // etcd never connects to its clients.
+    drill.request.connects_to = Some(Vec::new());
     if drill.selectors.is_empty() {
         drill.selectors.push(TargetSelector::Namespace(NetnsSelector::Here));
     }
@@ -159,14 +162,22 @@ fn place_service(drill: &mut Drill, source: Source) -> Result<(), Usage> {
 
 fn connect(selection: &Selection, args: &DrillArgs, drill: &Drill, source: Source) -> Result<(Etcd, Executor)> {
     let cluster = &selection.cluster;
-    let checks_target = || {
-        let target = Targets::open(cluster, &drill.selectors)?.into_single("drill")?;
-        if drill.is_inside { Ok(target) } else { NetnsSelector::Here.open() }
-    };
     let (etcd, cluster) = match source {
         Source::PrivateLab => Etcd::in_private_lab(&args.lab.conditions())?,
-        Source::Url(contact) => (Etcd::at_url(contact, checks_target()?)?, Arc::clone(cluster)),
-        Source::Nodes => (Etcd::of_nodes(cluster, checks_target()?)?, Arc::clone(cluster)),
+        Source::Url(contact) => (Etcd::at_url(contact, &vantage(cluster, drill)?)?, Arc::clone(cluster)),
+        Source::Nodes => {
+            // etcdctl's variables alone may describe another cluster than the nodes.
+            let tls_files = if args.tls == TlsArgs::default() { TlsFiles::default() } else { args.tls.files() };
+            (Etcd::of_nodes(cluster, &tls_files, &vantage(cluster, drill)?)?, Arc::clone(cluster))
+        }
     };
     Ok((etcd, privileges::for_rules(&cluster, false, Credentials::default())?))
+}
+
+fn vantage(cluster: &Cluster, drill: &Drill) -> Result<Vantage> {
+    let target = Targets::open(cluster, &drill.selectors)?.into_single("drill")?;
+    if drill.is_inside {
+        return Ok(Vantage { target, has_service: true });
+    }
+    Ok(Vantage { target: NetnsSelector::Here.open()?, has_service: drill.selectors.is_empty() })
 }

@@ -115,19 +115,44 @@ pub(super) fn has_lost_keys(round: &Recording) -> bool {
 
 /// Whether a member that the service may use has a watch that it did not have before.
 pub(super) fn has_new_watch(round: &Recording) -> bool {
+    // A real failure makes other clients open their watches again too.
+    let mut totals = watches(round).into_iter().filter(|(at, _)| round.working_time().contains(at));
+    if round.effect.is_real() && totals.all(|(_, count)| count <= round.before.foreign_watches) {
+        return false;
+    }
+
     let fault = &round.fault;
+    let censuses = &round.seen.censuses;
     // An earlier reading may have missed a poll that began just before an outage.
     let since = if round.demand == Demand::Recovery { (fault.active + fault.ended()) / 2 } else { fault.requested };
-    let earlier = round.seen.censuses.iter().rev().filter(|(at, _)| *at < since);
-    for (at, census) in round.seen.censuses.iter().filter(|(at, _)| round.working_time().contains(at)) {
-        for member in census.watches.keys().filter(|member| !unusable_members(round, *at).contains(member)) {
-            let before = earlier.clone().find_map(|(_, census)| census.of(member));
-            if census.of(member).zip(before).is_some_and(|(now, before)| now.has_new_since(&before)) {
-                return true;
+    let must_grow = round.before.is_shared && round.demand == Demand::Failover && !round.is_start();
+
+    let members = censuses.last().into_iter().flat_map(|(_, census)| census.watches.keys());
+    for member in members {
+        let mut earlier = Vec::new();
+        let mut later = Vec::new();
+        for (at, census) in censuses {
+            if *at < since {
+                earlier.extend(census.of(member));
+            } else if round.working_time().contains(at) && !unusable_members(round, *at).contains(member) {
+                later.extend(census.of(member));
             }
+        }
+        let Some(before) = earlier.last() else { continue };
+        let is_new =
+            if must_grow { has_grown(&earlier, &later) } else { later.iter().any(|now| now.has_new_since(before)) };
+        if is_new {
+            return true;
         }
     }
     false
+}
+
+/// Other clients keep replacing their watches, but one that moves to a member adds to its count. A single reading can
+/// fall into such a replacement, so each side needs two.
+fn has_grown(earlier: &[Watches], later: &[Watches]) -> bool {
+    let before = earlier.iter().rev().take(2).map(|reading| reading.open).max().unwrap_or_default();
+    later.iter().filter(|reading| reading.open > before).count() >= 2
 }
 
 fn unusable_members(round: &Recording, at: Duration) -> &[String] {

@@ -28,10 +28,7 @@ pub(super) fn about_failure(case @ Case { round, evidence }: Case) -> Option<Out
     if let Err(health) = &round.confirmed {
         return Some(Outcome::NotConfirmed(health.clone()));
     }
-    if round.demand == Demand::Recovery
-        && !round.effect.is_real()
-        && let Some(server) = round.seen.sockets.unknown_server(&fault.server_ports, &(fault.active..fault.ended()))
-    {
+    if let Some(server) = round.seen.sockets.unknown_server(&fault.server_ports, fault.working_since) {
         return Some(Outcome::UnknownAddress(server));
     }
     if was_affected(case) {

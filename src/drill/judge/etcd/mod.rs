@@ -11,6 +11,7 @@ mod grace;
 mod rules;
 mod strip;
 mod timing;
+mod watch_owners;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 pub(in crate::drill) use self::catch_up::WRITE_TIME;
 pub(in crate::drill) use self::counts::{Census, Counts, MAX_TTL, are_leases_renewed};
 pub(in crate::drill) use self::grace::Grace;
+pub(in crate::drill) use self::watch_owners::{OpenWatches, WatchOwners};
 use super::activity::{Connection, TimedExchange};
 use super::measured::Measured;
 use super::overdue::stuck_connections;
@@ -69,6 +71,9 @@ pub(in crate::drill) struct BeforeFailure {
     pub(in crate::drill) counts: Counts,
     /// Whether etcd's counts include other clients.
     pub(in crate::drill) is_shared: bool,
+    /// The watches that are known to belong to other clients.
+    #[serde(default)]
+    pub(in crate::drill) foreign_watches: u64,
     pub(in crate::drill) has_watch_on_victim: bool,
 }
 

@@ -59,7 +59,11 @@ fn is_failure_undecided(case @ Case { round, evidence }: Case) -> bool {
         last_data <= fault.planned_end && trace.pauses.unpaused(last_data, fault.end) <= case.limit() + MARGIN;
     let awaits_reply = rules::stalls(case).iter().any(|stall| stall.is_open && stall.from <= fault.planned_end);
     let awaits_connect = doubts::longest_pending_connect(case).is_some_and(|time| time <= doubts::connect_limit(case));
+    // A watch that has moved just within the limit is not in etcd's counts yet.
+    let awaits_watch = trace.pauses.unpaused(fault.injected, fault.end) <= case.limit() + QUIET
+        && doubts::has_lost_watch_on_shared_cluster(case);
     awaits_success
+        || awaits_watch
         || awaits_data
         || awaits_reply
         || awaits_connect

@@ -211,6 +211,24 @@ fn if_requests_need_no_etcd_the_services_own_traffic_must_move() {
 }
 
 #[test]
+fn another_clients_new_watch_does_not_stand_in_for_that_of_the_service() {
+    let beside_one = |kind, elsewhere: fn(u64) -> u64| {
+        with(with_watches(service(kind).error(2500).ok(3000..END), |at| [2, elsewhere(at)]), |etcd| {
+            etcd.before.is_shared = true;
+            etcd.before.foreign_watches = 1;
+            etcd.before.counts.watches = 1;
+        })
+    };
+    check(vec![
+        ("one of two moves", beside_one("no-quorum", |at| (at > 3000).into()), Untested, "did not resume"),
+        ("both move", beside_one("no-quorum", |at| 2 * u64::from(at > 3000)), Passed, "failover"),
+        ("only the service is cut off", beside_one("dead-host", |at| (at > 3000).into()), Passed, "failover"),
+        ("a gap before the fault", beside_one("dead-host", |at| (at != 1500).into()), Untested, "did not resume"),
+        ("a brief overlap", beside_one("dead-host", |at| 1 + u64::from(at == 4500)), Untested, "did not resume"),
+    ]);
+}
+
+#[test]
 fn on_a_shared_cluster_a_quiet_watch_must_be_opened_again_unless_it_can_continue() {
     let quiet = |case: Case| {
         with(with_watches(case, |_| [1, 1]), |etcd| {

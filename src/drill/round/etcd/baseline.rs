@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Error, Result, anyhow, bail};
 
 use super::{MAX_ATTEMPTS, State};
 use crate::drill::client::{Check, Client, Messages, Overlap};
@@ -69,25 +69,18 @@ impl State<'_> {
     }
 
     pub(super) fn without_fault(&mut self, mut execution: Execution) -> Result<RoundReport> {
-        let report = self.observe(&mut execution);
+        let mut report = self.observe(&mut execution).map_err(|error| execution.add_last_line(error));
+        // A script that discards its errors hides that its flags conflict with the variables.
+        if report.is_err() && !execution.context.cancel.is_cancelled() && execution.client.withdraw_tls_variables() {
+            execution.phase("trying again without ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY");
+            execution.client.start_over()?;
+            report = self.observe(&mut execution).or(report);
+        }
+        execution.client.is_starting = false;
+
         let trace = execution.client.log().trace.clone();
         execution.record(&trace);
-        let mut text = match report {
-            Err(error) if !execution.context.cancel.is_cancelled() && !error::is_of::<error::Missing>(&error) => {
-                format!("{error:#}")
-            }
-            report => return report,
-        };
-
-        if let Some(line) = execution.client.log().last_messages().pop()
-            && !text.contains(&line)
-        {
-            text = format!("{text}; the service's last line: {line}");
-        }
-        if !execution.context.record.is_saved() {
-            text.push_str("; --out DIR saves all output");
-        }
-        bail!(text)
+        report
     }
 
     fn set_up(&mut self, execution: &mut Execution) -> Result<()> {
@@ -98,11 +91,16 @@ impl State<'_> {
         if let Ok(history) = History::of(self.etcd) {
             self.setup_leases = history.leases()?.into_iter().map(|lease| lease.id).collect();
         }
-        execution.client.start_new_log().map(drop)
+        Ok(())
     }
 
     fn observe(&mut self, execution: &mut Execution) -> Result<RoundReport> {
         self.set_up(execution)?;
+        if !self.etcd.is_private() && execution.drill.command.is_some() {
+            self.count_foreign_watches(execution.context.cancel)?;
+        }
+        execution.client.start_new_log()?;
+
         execution.phase(if execution.drill.command.is_some() { "starting the service" } else { "sending requests" });
         let length = BASELINE.min(execution.drill.down);
         let mut attempt = 1;
@@ -125,11 +123,31 @@ impl State<'_> {
         self.usage.forget_before(&self.etcd.names(), log.start + since);
         let roles = self.usage.members(self.etcd, &log, since, length);
         self.usage.assume_connections_are_used(self.etcd, &log);
+        if !self.etcd.is_private() {
+            self.count_own_watches(&log, since);
+        }
         Ok(RoundReport { etcd: Some(EtcdRound { roles, ..EtcdRound::default() }), ..report })
     }
 }
 
 impl Execution<'_> {
+    fn add_last_line(&self, error: Error) -> Error {
+        if self.context.cancel.is_cancelled() || error::is_of::<error::Missing>(&error) {
+            return error;
+        }
+
+        let mut text = format!("{error:#}");
+        if let Some(line) = self.client.log().last_messages().pop()
+            && !text.contains(&line)
+        {
+            text = format!("{text}; the service's last line: {line}");
+        }
+        if !self.context.record.is_saved() {
+            text.push_str("; --out DIR saves all output");
+        }
+        anyhow!(text)
+    }
+
     /// Whether the service is still running and has had errors as well as successes.
     fn has_stray_error(&self) -> bool {
         let log = self.client.log();

@@ -3,7 +3,7 @@
 //!
 //! `warm_up` waits for a steady cluster and a working service, `turn` records one failure, and `steps` acts on the
 //! members. `history` has the steps on etcd's data, and `starts` those that restart the service.
-//! `missed_write` keeps a request waiting through the heal.
+//! `missed_write` keeps a request waiting through the heal, and `watches` finds where the service watches.
 
 mod baseline;
 mod checks;
@@ -14,6 +14,7 @@ mod steps;
 mod turn;
 mod usage;
 mod warm_up;
+mod watches;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -29,7 +30,7 @@ use crate::drill::client::Client;
 use crate::drill::context::RoundContext;
 use crate::drill::etcd::{CensusLog, Etcd, GrantedLease, HealthLog, LeaseId};
 use crate::drill::judge::Pace;
-use crate::drill::judge::etcd::{Counts, Grace};
+use crate::drill::judge::etcd::{Counts, Grace, WatchOwners};
 use crate::drill::spec::{Plan, Round, Victims};
 use crate::inject::Sockets;
 use crate::record::outcome::{Note, Outcome};
@@ -60,6 +61,8 @@ struct State<'a> {
     /// Measured before the first start round.
     usual_start: Option<UsualStart>,
     usage: Usage,
+    /// Only for the user's cluster.
+    owners: WatchOwners,
     /// The members that the service has left during their failure, each with the time of the heal.
     left: BTreeMap<String, Instant>,
     /// When the members last returned from a failure.
@@ -137,6 +140,7 @@ impl<'a> EtcdRounds<'a> {
             leases_at_outage: Vec::new(),
             usual_start: None,
             usage: Usage::new(),
+            owners: WatchOwners::default(),
             left: BTreeMap::new(),
             disturbed: Instant::now(),
             previous: "no-fault",

@@ -28,6 +28,7 @@ impl Turn<'_, '_> {
 
         let mut round = self.begin_failure(before, working_since)?;
         self.hold_failure(&mut round)?;
+        self.learn_watch_owners(&mut round);
         let missed_write = if round.complication.is_some() { self.keep_missed_write(&mut round)? } else { None };
         self.end_failure(&mut round)?;
         self.await_recovery(&mut round, missed_write)?;
@@ -69,7 +70,7 @@ impl Turn<'_, '_> {
 
         let mut fault =
             self.fault_history(failure, working_since, [requested, executed.at.max(requested), completed])?;
-        fault.server_ports = before.failing.iter().map(std::net::SocketAddr::port).collect();
+        fault.server_ports = self.state.etcd.client_ports();
         let mut round = Recording {
             demand: self.plan.demand,
             effect: self.plan.effect(),

@@ -170,8 +170,9 @@ impl Turn<'_, '_> {
         let mut roles = self.wait_for_members_in_use(working_since)?;
         let mut unused = etcd.names();
         unused.retain(|member| !roles.members_in_use.contains(member));
+        let with_watch = self.state.members_with_watch(&self.execution.client.log(), working_since);
         // A connection that looks idle may carry a watch without events.
-        roles.members_in_use.extend(roles.idle_members.extract_if(.., |member| self.state.has_watch_on(member)));
+        roles.members_in_use.extend(roles.idle_members.extract_if(.., |member| with_watch.contains(member)));
 
         roles.members = match self.plan.victims {
             Victims::All => etcd.names(),
@@ -182,29 +183,34 @@ impl Turn<'_, '_> {
             }
             Victims::Leader => vec![self.state.health.leader().ok_or(Stop::Retry)?],
             Victims::InUse => vec![self.state.turns.take(&roles.members_in_use)],
-            Victims::Busiest => vec![self.state.turns.take(&self.busiest_first(&roles))],
-            Victims::Majority => majority_without(etcd.names(), &self.busiest_first(&roles)[0]),
+            Victims::Busiest => vec![self.state.turns.take(&self.busiest_first(&roles, &with_watch))],
+            Victims::Majority => majority_without(etcd.names(), &self.busiest_first(&roles, &with_watch)[0]),
             Victims::FirstContact => vec![self.usual_start()?.first_contact.clone()],
         };
         let affected = if self.plan.demand == Demand::Recovery { etcd.names() } else { roles.members.clone() };
+        let mut counts = self.expected_counts()?;
+        if !etcd.is_private() && with_watch.is_empty() {
+            counts.watches = 0;
+        }
         Ok(BeforeFailure {
             failing: etcd.endpoints_of(&affected),
             unused: etcd.endpoints_of(&unused),
             avoided: self.state.left.keys().filter(|member| unused.contains(member)).cloned().collect(),
-            counts: self.expected_counts()?,
+            counts,
             is_shared: !etcd.is_private(),
-            has_watch_on_victim: affected.iter().any(|member| self.state.has_watch_on(member)),
+            foreign_watches: self.state.owners.total_foreign(),
+            has_watch_on_victim: affected.iter().any(|member| with_watch.contains(member)),
             roles,
         })
     }
 
     /// The members in use: first those with a busy watch, then those with a quiet one, and each by their traffic.
-    fn busiest_first(&self, roles: &MemberRoles) -> Vec<String> {
+    fn busiest_first(&self, roles: &MemberRoles, with_watch: &[String]) -> Vec<String> {
         let log = self.execution.client.log();
         let mut members = roles.members_in_use.clone();
         members.sort_by_cached_key(|member| {
             let traffic = log.sockets.count_receipts(&self.state.etcd.endpoints_of(std::slice::from_ref(member)));
-            Reverse((roles.watched_members.contains(member), self.state.has_watch_on(member), traffic))
+            Reverse((roles.watched_members.contains(member), with_watch.contains(member), traffic))
         });
         members
     }
@@ -245,19 +251,6 @@ impl Turn<'_, '_> {
         let watches = first.watches.max(recent.watches.min(1));
         let keys = first.keys.map(|keys| keys.max(recent.keys.unwrap_or_default().min(1)));
         Ok(Counts { watches, keys })
-    }
-}
-
-impl State<'_> {
-    /// A member may still count a watch that has left it, because the fault has dropped the close.
-    pub(super) fn has_watch_on(&self, member: &str) -> bool {
-        let left = self.left.get(member).copied();
-        let censuses = self.census.since(left.unwrap_or(self.disturbed));
-        let readings: Vec<_> = censuses.iter().filter_map(|(_, census)| census.of(member)).collect();
-        let is_exact = left.is_none() || self.etcd.is_private();
-        // A client that polls has no watch between two polls.
-        let mut recent = readings.iter().rev().take(2);
-        recent.any(|now| if is_exact { now.open > 0 } else { now.has_new_since(&readings[0]) })
     }
 }
 

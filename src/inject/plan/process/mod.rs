@@ -174,7 +174,8 @@ impl Step<'_> {
         let is_remote =
             |peer: &&ResolvedPeer| peer.is_named() && !peer.is_every_host() && !self.facts.here.contains(&peer.net);
         let mut unseen: Vec<_> = self.fault.peers.iter().filter(is_remote).cloned().collect();
-        if unseen.is_empty() {
+        let never_connects = self.explicit.is_some_and(<[Ports]>::is_empty);
+        if unseen.is_empty() || never_connects {
             return Ok(());
         }
         let surroundings = Surroundings::read(self.snapshot, self.facts)?;

@@ -173,9 +173,7 @@ fn behind_a_router_the_agent_is_on_another_subnet_and_reaches_the_members() {
 #[test]
 fn a_member_stopped_with_sigterm_comes_back_with_its_data() {
     let lab = Lab::up(&["--etcd", "1"]);
-    let etcdctl = |words: &[&str]| {
-        lab.agent(&[&["env", "ETCDCTL_API=3", "etcdctl", "--endpoints", "etcd1:2379"], words].concat())
-    };
+    let etcdctl = |words: &[&str]| lab.agent(&[&["etcdctl", "--endpoints", "etcd1:2379"], words].concat());
     assert!(etcdctl(&["put", "a", "b"]).status.success());
     lab.done(&["stop", "etcd1"]);
     assert_eq!(lab.connects("etcd1"), Err("ConnectionRefusedError".to_owned()));

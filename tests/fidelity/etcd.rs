@@ -20,7 +20,7 @@ const KEEPALIVE: &[&str] = &["--keepalive-time=10s", "--keepalive-timeout=1s"];
 fn etcdctl(rig: &Rig, at: At, target: SocketAddr, words: &[&str]) -> Command {
     let mut command = Command::new("ip");
     command.args(["netns", "exec", &rig.segment.name(at), "etcdctl", "--endpoints"]);
-    command.arg(format!("http://{target}")).args(words).env("ETCDCTL_API", "3").stdin(Stdio::null());
+    command.arg(format!("http://{target}")).args(words).stdin(Stdio::null());
     command
 }
 

@@ -29,3 +29,18 @@ fn the_sudoers_example_allows_the_session_at_both_paths_and_uses_no_patterns() {
     assert!(rules.contains(" /usr/bin/playdead session, /usr/local/bin/playdead session\n"), "{rules}");
     assert!(!rules.contains(['^', '$', '*', '?', '[']), "sudo-rs rejects patterns in arguments: {rules}");
 }
+
+/// Ubuntu 26.04 has uutils 0.8 and sudo-rs.
+#[test]
+fn the_scripts_and_examples_avoid_what_newer_systems_do_differently() {
+    for (pattern, difference) in [
+        ("%[0-9]N", "uutils' date ignores the width"),
+        (r"\binstall .*-D\b", "uutils' install replaces a symlink in the path by a directory"),
+        (r"\binstall .*/dev/stdin", "uutils' install fails if the destination exists"),
+        ("sudo -E", "sudo-rs ignores the option"),
+        ("ETCDCTL_API *= *.?3", "etcdctl 3.6 warns about the variable"),
+    ] {
+        let search = format!("grep -rnIE '{pattern}' scripts examples docs README.md Vagrantfile || [ $? = 1 ]");
+        assert_eq!(Scratch::new().shell(&search), "", "{difference}");
+    }
+}

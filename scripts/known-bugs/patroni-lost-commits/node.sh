@@ -8,7 +8,7 @@ postgres=$(printf '%s\n' /usr/lib/postgresql/*/bin/postgres | sort --version-sor
 synchronous=true
 [ "$ROLE" = control ] || synchronous=false
 
-install -m 644 /dev/stdin patroni.yml <<END
+(umask 022 && cat >patroni.yml) <<END
 scope: bug
 name: $1
 restapi: {listen: "0.0.0.0:8008", connect_address: "$1:8008"}

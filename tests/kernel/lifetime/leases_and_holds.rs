@@ -431,7 +431,7 @@ fn an_answer_that_is_lost_is_not_taken_for_a_failure() {
 #[test]
 fn a_fault_begins_at_its_moment_and_its_lease_counts_from_then_on() {
     let alone = Alone::new();
-    let date = |when: &str| run("date", &["-u", "-d", when, "+%FT%T.%3NZ"]).trim().to_owned();
+    let date = |when: &str| run("date", &["-u", "-d", when, "+%FT%T.%NZ"]).trim().to_owned();
     let begun = Instant::now();
     let at = date("+6 seconds");
     let mut command = alone.command(&["dead-host", PEER, "--at", &at, "--for", "1h"]);

@@ -8,11 +8,14 @@ url=--etcd=etcd://10.0.0.1:2379
 
 has_watches() { curl -s "$1:2379/metrics" | grep -x "etcd_debugging_mvcc_watcher_total $2"; }
 
-# m1 has a lasting watch. On m2, a client keeps replacing its watch.
-start_foreign_watches() {
+start_lasting_watch_on_m1() {
   daemon lasting.log etcdctl --endpoints 10.0.0.1:2379 watch foreign
+  eventually has_watches 10.0.0.1 1
+}
+
+keep_replacing_a_watch_on_m2() {
   ETCD_ENDPOINTS=10.0.0.2:2379 daemon replaced.log python3 -c 'import agent; agent.Agent(None, 1).watch_config()'
-  for member in 10.0.0.1 10.0.0.2; do eventually has_watches $member 1; done
+  eventually has_watches 10.0.0.2 1
 }
 
 # tier: slow
@@ -32,8 +35,10 @@ test_a_members_loopback_address_fails_with_it_and_an_unknown_address_is_untested
 # tier: slow
 test_another_clients_watch_does_not_count_for_a_service_that_drill_starts() {
   start_cluster
-  start_foreign_watches
+  start_lasting_watch_on_m1
   drill 0 $url "${brief[@]}" --kinds dead-host --request ./works.sh -- ./variants.py KeepsConnection
+
+  keep_replacing_a_watch_on_m2
   drill 3 $url "${brief[@]}" --kinds dead-host --request ./works.sh -- env PINNED=10.0.0.1:2379 ./variants.py PinsQuietWatch
   holds '.rounds[1].code == "watches-missing"'
 }
@@ -41,7 +46,7 @@ test_another_clients_watch_does_not_count_for_a_service_that_drill_starts() {
 # tier: slow
 test_another_clients_watch_does_not_count_for_a_running_service() {
   start_cluster
-  start_foreign_watches
+  start_lasting_watch_on_m1
   export ETCD_ENDPOINTS=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
   daemon sound.log ./variants.py KeepsConnection
   drill 0 $url "${brief[@]}" --kinds dead-process --request ./works.sh --scope "pid:$daemon_pid"

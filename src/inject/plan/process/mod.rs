@@ -174,8 +174,7 @@ impl Step<'_> {
         let is_remote =
             |peer: &&ResolvedPeer| peer.is_named() && !peer.is_every_host() && !self.facts.here.contains(&peer.net);
         let mut unseen: Vec<_> = self.fault.peers.iter().filter(is_remote).cloned().collect();
-        let never_connects = self.explicit.is_some_and(<[Ports]>::is_empty);
-        if unseen.is_empty() || never_connects {
+        if unseen.is_empty() {
             return Ok(());
         }
         let surroundings = Surroundings::read(self.snapshot, self.facts)?;
@@ -202,7 +201,7 @@ impl Step<'_> {
             self.fault.connects_to.extend(earlier);
             self.block_by_port(&unseen);
         }
-        let may_miss_connections = self.fault.kind.properties().disrupts_traffic && self.fault.proto != Proto::Udp;
+        let may_miss_connections = self.must_block_outgoing() && self.fault.proto != Proto::Udp;
         if !unseen.is_empty() && may_miss_connections && self.facts.here.is_empty() {
             self.notes.extend(unaffected_connections(self.snapshot, self.fault)?);
         }
@@ -230,8 +229,7 @@ impl Step<'_> {
 
         let name = list_peer_names(&host.peers);
         self.notes.extend(decision.bystander_note(&name));
-        // `hush` does not stop the process from connecting or accepting.
-        if self.fault.kind.properties().disrupts_traffic {
+        if self.must_block_outgoing() {
             self.notes.extend(decision.gap_notes(&name, &host.unnamed_ports()));
         }
 
@@ -242,6 +240,12 @@ impl Step<'_> {
         }
         self.fault.peers.extend(decision.own_ends.into_iter().map(implied));
         Ok(())
+    }
+
+    /// `hush` does not stop the process from connecting or accepting, and an empty `connects_to` states that it never
+    /// connects to the target.
+    fn must_block_outgoing(&self) -> bool {
+        self.fault.kind.properties().disrupts_traffic && self.explicit != Some(&[])
     }
 
     /// The kernel of a hung process accepts connections until its queue is full.

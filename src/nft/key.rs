@@ -22,6 +22,7 @@ impl Kind {
     pub(super) const NFPROTO: Self = Self::new("nf_proto", 2, 1);
     pub(super) const IPV4: Self = Self::new("ipv4_addr", 7, 4);
     pub(super) const IPV6: Self = Self::new("ipv6_addr", 8, 16);
+    pub(super) const MAC: Self = Self::new("ether_addr", 9, 6);
     /// The protocol in a frame.
     pub(super) const ETHER_TYPE: Self = Self::new("ether_type", 10, 2);
     /// The protocol in an IP packet.
@@ -88,6 +89,7 @@ impl Kind {
             (Self::CT_DIRECTION, 1) => "reply",
             (Self::IPV4, _) => return write!(f, "{}", Ipv4Addr::from_bits(u32::try_from(number).unwrap_or(0))),
             (Self::IPV6, _) => return write!(f, "{}", Ipv6Addr::from_bits(number)),
+            (Self::MAC, _) => return f.write_str(&joined(value.iter().map(|byte| format!("{byte:02x}")), ":")),
             (Self::IF_NAME, _) => {
                 return f.write_str(&quoted(String::from_utf8_lossy(value).trim_end_matches('\0')));
             }
@@ -187,6 +189,8 @@ pub enum Key {
     /// The index of the device that a packet leaves by.
     Oif,
     OifName,
+    /// Only for bridge tables. In others, nft would add a check of the device type.
+    EtherSaddr,
     Saddr4,
     Daddr4,
     /// Only ever written.
@@ -268,6 +272,7 @@ impl Key {
             Self::IifKind => ("meta iifkind", Kind::IF_NAME, Meta(26)),
             Self::Oif => ("oif", Kind::IF_INDEX, Meta(5)),
             Self::OifName => ("oifname", Kind::IF_NAME, Meta(7)),
+            Self::EtherSaddr => ("ether saddr", Kind::MAC, Packet(any(Base::Link), 6)),
             // Includes the byte before it, because checksums add 16-bit words.
             Self::Dscp => ("ip dscp", Kind::hex(2), Packet(IP, 0)),
             Self::Id => ("ip id", Kind::hex(2), Packet(IP, 4)),

@@ -29,6 +29,7 @@ mod fallback;
 mod first_packet;
 mod hits;
 mod hooks;
+mod listing;
 mod macs;
 mod nat;
 mod neighbours;
@@ -152,6 +153,7 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
         }
         table.bounds = Some(Bounds::of(&fault.peers).to_string());
     }
+    tables.iter_mut().for_each(listing::adapt);
     Ruleset { tables }
 }
 

@@ -348,6 +348,11 @@ pub(super) fn doomed(ip: Ip) -> [Stmt; 3] {
 /// Drops packets at random. A surviving packet is accepted, so that the loss is not applied twice if both ends are
 /// peers.
 fn lost(loss: Loss, way: Way, drop: DropMethod) -> Vec<Rule> {
+    // nft cannot load a comparison of a random number with its modulus.
+    if loss.per_myriad == MYRIAD {
+        return count_and_drop(way, drop, Vec::new());
+    }
+
     let below = |key: Key| Stmt::Is(key, Order::Lt, loss.per_myriad.to_be_bytes().to_vec());
     let roll = |keys: Vec<Key>, seed| below(Key::Hash(keys, MYRIAD, seed));
     let mut rules = match loss.scope {

@@ -3,4 +3,4 @@
 mod doctor;
 mod dry_run;
 
-testkit::shell_modules!(advice, hung_tools, messages, terminal);
+testkit::shell_modules!(advice, hung_tools, messages, saved_firewall, terminal);

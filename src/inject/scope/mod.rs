@@ -11,6 +11,7 @@ mod identity;
 mod open_sockets;
 mod program;
 mod servers;
+mod successor;
 mod sweep;
 
 pub(super) use self::descendants::with_descendants;

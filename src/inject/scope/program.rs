@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use super::cgroups::ScopeCgroups;
 use super::descendants::with_descendants;
 use super::identity::unique_process_key;
+use super::successor::SuccessorWatch;
 use super::sweep::sweep;
 use crate::error::{Missing, Usage};
 use crate::fault::{Note, ProgramScope, ProgramSockets, ResolvedScope, in_place};
@@ -33,6 +34,8 @@ pub(crate) struct Program {
     cgroups: ScopeCgroups,
     tags: BTreeSet<u32>,
     udp_ports: BTreeSet<MarkedPort>,
+    /// Set for a prepared `pid:` scope.
+    pub(in crate::inject) successors: Option<SuccessorWatch>,
     pub(in crate::inject) notes: Vec<Note>,
 }
 
@@ -58,7 +61,14 @@ impl Program {
                 (resolved(id), ScopeCgroups::existing(root, cgroup))
             }
         };
-        Ok(Self { scope, cgroups, tags: BTreeSet::new(), udp_ports: BTreeSet::new(), notes: Vec::new() })
+        Ok(Self {
+            scope,
+            cgroups,
+            tags: BTreeSet::new(),
+            udp_ports: BTreeSet::new(),
+            successors: None,
+            notes: Vec::new(),
+        })
     }
 
     pub(in crate::inject) fn check_movable(&self) -> Result<()> {
@@ -82,6 +92,7 @@ impl Program {
         if let ProgramScope::Pid(pid) = scope {
             program.add_all(*pid, || with_descendants(&[*pid]))?;
             program.tag_sockets()?;
+            program.successors = SuccessorWatch::start(*pid);
         }
         Ok(program)
     }

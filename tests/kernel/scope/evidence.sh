@@ -92,6 +92,62 @@ test_a_unit_is_scoped_by_its_own_cgroup_until_it_restarts() {
   says "unit $unit has stopped or restarted"
 }
 
+# Runs a service twice, as a supervisor does. Each run sends datagrams, and writes its PID to service.pid.
+supervise_service() {
+  for _ in 1 2; do
+    bash -c 'echo $$ >>service.pid; while sleep 0.1; do echo >/dev/udp/10.0.0.2/7000 && : >"sent.$$"; done' || true
+  done
+}
+
+service_pid() { sed -n "$1p" service.pid | grep .; }
+
+# hold_for_service RUN SCOPE_PID: holds a fault until that run of the service has met it.
+hold_for_service() {
+  hold dead-host 10.0.0.2:7000 --scope "pid:$2"
+  for _ in 1 2; do
+    rm -f sent.*
+    eventually test -e "sent.$(service_pid "$1")"
+  done
+}
+
+test_a_restart_outside_the_scope_ends_the_fault_early_but_an_exit_does_not() {
+  supervise_service &
+  supervisor=$!
+  eventually service_pid 1
+  hold_for_service 1 "$(service_pid 1)"
+  kill "$(service_pid 1)"
+  eventually service_pid 2
+  release 3
+  says "process $(service_pid 1) has restarted outside the fault"
+
+  hold_for_service 2 "$(service_pid 2)"
+  kill "$(service_pid 2)"
+  wait $supervisor
+  release
+}
+
+test_a_restart_inside_the_scope_keeps_the_fault() {
+  supervise_service &
+  supervisor=$!
+  eventually service_pid 1
+  hold_for_service 1 $supervisor
+  kill "$(service_pid 1)"
+  eventually service_pid 2
+  release
+}
+
+test_a_copy_that_another_test_starts_is_no_restart() {
+  (supervise_service && exec sleep 600) &
+  eventually service_pid 1
+  kill "$(service_pid 1)"
+  eventually service_pid 2
+  hold_for_service 2 "$(service_pid 2)"
+  kill "$(service_pid 2)"
+  supervise_service &
+  eventually service_pid 3
+  release
+}
+
 test_a_process_that_leaves_the_scope_ends_the_fault_early() {
   (
     sleep 61 &

@@ -28,6 +28,8 @@ const DETECTORS: &[Detector] = &[
     Detector { serves: Serves::VerdictOnly(Stage::Targets), run: restart::lost_addresses },
     Detector { serves: Serves::Both(Stage::Targets), run: restart::restarted_processes },
     Detector { serves: Serves::Both(Stage::Rules), run: restart::left_scope },
+    Detector { serves: Serves::VerdictOnly(Stage::Rules), run: restart::restarted_scope },
+    Detector { serves: Serves::VerdictOnly(Stage::Watch), run: restart::restarted_scope },
     Detector { serves: Serves::StatusOnly, run: restart::exited_scope },
     Detector { serves: Serves::VerdictOnly(Stage::Rules), run: leaked::traffic },
     Detector { serves: Serves::VerdictOnly(Stage::Watch), run: leaked::traffic_if_due },

@@ -9,7 +9,7 @@ use crate::id::ProcessId;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd};
 use crate::inject::netns::processes;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
-use crate::inject::scope::{cgroup_name, unique_process_key, with_descendants};
+use crate::inject::scope::{Program, cgroup_name, unique_process_key, with_descendants};
 use crate::linux::netns::NetNs;
 use crate::linux::process::Stat;
 use crate::linux::process::caller::may_change;
@@ -154,6 +154,25 @@ fn has_left(pid: ProcessId, cgroup_name: &str) -> bool {
     may_change(pid)
         && cgroup::path_of(pid).is_some_and(|path| path.iter().all(|part| *part != *cgroup_name))
         && unique_process_key(pid).is_some()
+}
+
+/// A `pid:` scope whose process has exited, and that its supervisor has started again.
+pub(super) fn restarted_scope(view: &FaultView) -> Vec<Finding> {
+    // The plans for all targets share one program.
+    let program = view.plans().find_map(|plan| plan.program.as_deref());
+    Vec::from_iter(program.and_then(find_scope_restart))
+}
+
+fn find_scope_restart(program: &Program) -> Option<Finding> {
+    let name = cgroup_name(&program.scope)?;
+    let successors = program.successors.as_ref()?.find();
+    if !successors.into_iter().any(|pid| has_left(pid, &name)) {
+        return None;
+    }
+    Some(restarted(format!(
+        "{} has restarted outside the fault; give --scope the PID of its supervisor, or omit the scope",
+        program.scope.program.subject()
+    )))
 }
 
 /// A `pid:` scope that has no process left. A holder does not report it, because its test may expect the exit.

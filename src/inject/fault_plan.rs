@@ -25,6 +25,8 @@ pub(crate) struct FaultPlan {
     pub(super) peer_pids: Vec<ProcessId>,
     /// Their sockets.
     pub(super) peer_sockets: HashSet<Inode>,
+    /// The failed servers' other addresses, which the rules do not match.
+    pub(super) missed: Vec<ResolvedPeer>,
     /// The addresses that each host name among the peers had.
     pub(super) host_names: Vec<Vec<ResolvedPeer>>,
     /// Whether the target is playdead's own namespace, and its routable addresses carry the traffic with a peer.
@@ -47,7 +49,7 @@ pub(crate) struct FaultPlan {
 
 impl FaultPlan {
     /// A plan without companions or helpers.
-    pub(super) fn new(place: NetnsTarget, Draft { fault, facts, rules, processes, notes }: Draft) -> Self {
+    pub(super) fn new(place: NetnsTarget, Draft { fault, facts, rules, processes, missed, notes }: Draft) -> Self {
         Self {
             place,
             fault,
@@ -55,6 +57,7 @@ impl FaultPlan {
             rules,
             peer_pids: processes.pids,
             peer_sockets: processes.sockets,
+            missed,
             host_names: Vec::new(),
             needs_addresses: false,
             notes,

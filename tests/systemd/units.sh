@@ -127,9 +127,7 @@ a_fault_on_the_only_published_port_spares_later_containers() {
   tar -C "$(dirname "$(command -v busybox)")" -c busybox | docker import - server >/dev/null
   publish 7379
   eventually get '[::1]:7379'
-  ends 0 playdead dead-process 127.0.0.1:7379 --dry-run
-  says 'also listens on [::1]:7379'
-  ends 0 playdead dead-process localhost:7379
+  ends 0 playdead dead-process 127.0.0.1:7379
   publish 7380
   eventually get 127.0.0.1:7380
   ends 7 get 127.0.0.1:7379

@@ -13,6 +13,7 @@ use crate::fault::{
     ControlGroup, Feature, Host, IMPLIED, PeerSpec, Ports, ResolvedPeer, SocketOwner, has_endpoint, is_single,
 };
 use crate::id::{Inode, ProcessId};
+use crate::linux::container::Proxy;
 use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::netns::NetNs;
 use crate::linux::process::cgroup::{self, Group};
@@ -141,6 +142,25 @@ pub(in crate::inject) fn listeners_of(snapshot: &Snapshot, peers: &[&ResolvedPee
         }
     }
     Ok(inodes)
+}
+
+/// Whether two sockets that listen on the same port lead to one server. If their processes are hidden, that is
+/// assumed for one socket per IP family.
+pub(in crate::inject) fn are_one_server(snapshot: &Snapshot, one: &Served, other: &Served) -> bool {
+    if one.inode == other.inode {
+        return true;
+    }
+    let holders: Vec<_> = snapshot.processes().holders(&HashSet::from([one.inode])).collect();
+    let other_holders: Vec<_> = snapshot.processes().holders(&HashSet::from([other.inode])).collect();
+    if holders.is_empty() && other_holders.is_empty() {
+        return one.at.is_ipv4() != other.at.is_ipv4();
+    }
+    if holders.iter().any(|pid| other_holders.contains(pid)) {
+        return true;
+    }
+
+    let Some(proxy) = holders.into_iter().find_map(Proxy::of) else { return false };
+    other_holders.into_iter().filter_map(Proxy::of).any(|other| proxy.has_same_server(&other))
 }
 
 /// `None` if the kernel's rules cannot match cgroups.

@@ -16,6 +16,7 @@ use anyhow::Result;
 use ipnet::IpNet;
 
 use super::devices::dead_devices;
+use super::missed::{self, OtherAddresses};
 use super::{linked, moving_addresses, multicast, routing};
 use crate::fault::partition::shares::{is_link_local, is_routable};
 use crate::fault::{DeadDevices, Fault, NetnsFacts, Note, ResolvedPeer, has_host, list_at_most};
@@ -40,9 +41,9 @@ pub(super) fn include(
     fault: &mut Fault,
     facts: &mut NetnsFacts,
     may_ping: bool,
-) -> Result<Vec<Note>> {
+) -> Result<OtherAddresses> {
     if !fault.stops_machines() {
-        return Ok(Vec::new());
+        return Ok(OtherAddresses::default());
     }
     let mut others = Vec::new();
     if !facts.here.is_empty() {
@@ -75,7 +76,7 @@ pub(super) fn include(
     notes.extend(routing::notes(fault, facts));
     notes.extend(multicast::note(snapshot, fault, facts)?);
     notes.extend(moving_addresses::stays_blocked_note(snapshot, machines, fault, facts)?);
-    Ok(notes)
+    Ok(OtherAddresses { notes, missed: missed::of_machines(snapshot, fault, &others)? })
 }
 
 /// Sets the facts that depend on which machines the fault stops.

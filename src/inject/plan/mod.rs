@@ -11,6 +11,7 @@ mod families;
 pub(super) mod limits;
 pub(super) mod linked;
 mod machine;
+mod missed;
 pub(super) mod moving_addresses;
 mod multicast;
 mod own_host;
@@ -73,13 +74,15 @@ pub(super) struct Draft {
     pub(super) rules: Ruleset,
     /// The peers' local processes.
     pub(super) processes: Processes,
+    /// The failed servers' other addresses, which the rules do not match.
+    pub(super) missed: Vec<ResolvedPeer>,
     pub(super) notes: Vec<Note>,
 }
 
 impl Draft {
     /// A draft without processes or notes.
     pub(super) fn new(fault: Fault, facts: NetnsFacts, rules: Ruleset) -> Self {
-        Self { fault, facts, rules, processes: Processes::default(), notes: Vec::new() }
+        Self { fault, facts, rules, processes: Processes::default(), missed: Vec::new(), notes: Vec::new() }
     }
 }
 
@@ -97,6 +100,7 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
         hit_check: resolved.hit_check,
         ..unnamed_fault(request, selection.peers, since)
     };
+    families::include_other_loopback(snapshot, &mut fault)?;
 
     // Where the peers are.
     let mut facts = nftables.facts(snapshot)?;
@@ -112,7 +116,8 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
             process::include(namespace, request, resolved.may_move_servers, &mut fault, &mut facts, &mut notes)?;
     }
     let inputs = MachineInputs { machines: &resolved.machines, login_addresses: &resolved.login_addresses };
-    notes.extend(machine::include(snapshot, inputs, &mut fault, &mut facts, nftables.is_readable())?);
+    let of_machines = machine::include(snapshot, inputs, &mut fault, &mut facts, nftables.is_readable())?;
+    notes.extend(of_machines.notes);
 
     // What the rules must spare.
     facts.spared_neighbours = except::spared_neighbours(snapshot, &fault, &facts)?;
@@ -125,7 +130,8 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
     // How the fault differs from the real failure, or from what the user may expect.
     notes.extend(own_host::etcd_member_note(request, &fault, &facts));
     notes.extend(own_host::listener_note(snapshot, &fault)?);
-    notes.extend(families::note(snapshot, &fault, &facts)?);
+    let in_other_family = families::find_open(snapshot, &fault, &facts)?;
+    notes.extend(in_other_family.notes);
     notes.extend(except::notes(snapshot, &fault, &facts, &selection.before_exceptions)?);
     notes.extend(limits::leader_is_kept(request, &facts));
     notes.extend(limits::own_traffic_is_spared(request, &facts));
@@ -139,7 +145,8 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
     let digest = fault.digest();
     fault.name = request.name.clone().unwrap_or_else(|| default_name(request, digest));
     let rules = compile_with_digest(&fault, digest, &facts);
-    Ok(Draft { fault, facts, rules, processes, notes })
+    let missed = [of_machines.missed, in_other_family.missed, missed::of_every_host(&fault)].concat();
+    Ok(Draft { fault, facts, rules, processes, missed, notes })
 }
 
 /// Plans one namespace's share of a partition. An empty share has no rules.

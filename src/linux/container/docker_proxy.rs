@@ -2,12 +2,30 @@
 
 use std::net::SocketAddr;
 
+use crate::id::ProcessId;
+use crate::linux::process;
 use crate::linux::process::table::ProcessTable;
 
 pub(crate) struct Proxy {
     /// Where it listens. The address may be a wildcard.
     pub(crate) host: SocketAddr,
     pub(crate) container: SocketAddr,
+}
+
+impl Proxy {
+    /// `None` if the process is no docker-proxy.
+    pub(crate) fn of(pid: ProcessId) -> Option<Self> {
+        let line = process::read(pid, "cmdline")?;
+        let arguments: Vec<_> = String::from_utf8_lossy(&line).split('\0').map(Into::into).collect();
+        parse(&arguments)
+    }
+
+    /// Docker starts one proxy per IP family for a published port. They dial the same address, unless the container
+    /// has IPv6.
+    pub(crate) fn has_same_server(&self, other: &Self) -> bool {
+        let is_dual_stack = self.container.is_ipv4() != other.container.is_ipv4();
+        self.container == other.container || (is_dual_stack && self.container.port() == other.container.port())
+    }
 }
 
 pub(crate) fn proxied_ports() -> Vec<Proxy> {

@@ -93,8 +93,13 @@ test_one_address_among_several_fails_alone() {
   hold dead-host 10.0.0.2 --netns n2
   not ip netns exec n3 ping -qc1 -W0.2 10.0.0.2
   is_served_by n3 n2
+  release 3
+  says 'still reachable at' 'delivered data from its other address 10.0.0.100:80'
+
+  hold dead-host 10.0.0.2 --netns n2 --except 10.0.0.100,fd00::100
+  not ip netns exec n3 ping -qc1 -W0.2 10.0.0.2
+  is_served_by n3 n2
   release 0
-  says 'still reachable at'
 }
 
 follows_its_holder() {

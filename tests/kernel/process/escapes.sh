@@ -45,7 +45,7 @@ test_a_probe_of_localhost_covers_the_addresses_that_have_a_listener() {
   listen :: 8000
   listen 127.0.0.1 8001
   ends 0 playdead probe localhost:8001 --expect alive --only connect
-  ends 0 playdead dead-host 127.0.0.1:8000
+  ends 0 playdead dead-host 127.0.0.1:8000 --except '[::1]:8000'
   ends 0 playdead probe 127.0.0.1:8000 --expect dead-host --only connect
   ends 3 playdead probe localhost:8000 --expect dead-host --only connect
   ends 0 playdead heal
@@ -64,7 +64,7 @@ test_localhost_needs_no_ipv6() {
   [[ $said != *::1* ]]
 }
 
-# Docker runs one proxy per family.
+# Port 8000 has two unrelated servers.
 # tier: slow
 test_an_address_gets_a_note_if_its_port_also_listens_in_the_other_family() {
   hosts 1

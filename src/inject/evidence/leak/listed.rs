@@ -82,6 +82,7 @@ impl<'a> LeakProbe<'a> {
             fault: &self.fault,
             facts: &self.facts,
             peer_pids: &self.peer_pids,
+            missed: &[],
             program: None,
         }
     }

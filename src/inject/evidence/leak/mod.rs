@@ -8,6 +8,7 @@
 //! it by veths, if the fault has at most 64 peers. A device's frames count only if the whole target is dead without
 //! exceptions and the device has no queue.
 
+mod bypass;
 mod compare;
 mod counts;
 mod listed;
@@ -21,12 +22,13 @@ use std::time::Instant;
 
 use anyhow::Result;
 
+use self::bypass::BypassWatch;
 use self::compare::{Leak, find_leaks};
 use self::counts::Counts;
 pub(crate) use self::listed::LeakProbe;
 use self::stopped::{StoppedTraffic, has_promise, silent_devices};
 pub(in crate::inject) use self::watch::LeakWatch;
-use crate::fault::{Fault, NetnsFacts};
+use crate::fault::{Fault, NetnsFacts, ResolvedPeer};
 use crate::id::{Inode, NetnsId, ProcessId};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
@@ -44,6 +46,8 @@ struct CheckedFault<'a> {
     facts: &'a NetnsFacts,
     /// The peers' local processes at the injection. Empty unless the fault is about processes.
     peer_pids: &'a [ProcessId],
+    /// The failed servers' other addresses.
+    missed: &'a [ResolvedPeer],
     program: Option<&'a Program>,
 }
 
@@ -53,6 +57,8 @@ pub(in crate::inject) struct Baseline {
     own: Counts,
     /// The counts of each peer behind a router or bridge.
     linked: Vec<(NetnsId, Counts)>,
+    /// `None` if the fault misses no address.
+    bypass: Option<BypassWatch>,
 }
 
 impl<'a> CheckedFault<'a> {
@@ -62,6 +68,7 @@ impl<'a> CheckedFault<'a> {
             fault: &plan.fault,
             facts: &plan.facts,
             peer_pids: &plan.peer_pids,
+            missed: &plan.missed,
             program: plan.program.as_deref(),
         }
     }
@@ -81,11 +88,22 @@ impl<'a> CheckedFault<'a> {
                 linked.push((peer.ns()?.id()?, counts));
             }
         }
-        Ok(Some(Baseline { taken: Instant::now(), own, linked }))
+
+        let mut bypass = None;
+        if !self.missed.is_empty() {
+            bypass = Some(BypassWatch::start(self.missed, snapshot, surroundings.linked_peers()?)?);
+        }
+        Ok(Some(Baseline { taken: Instant::now(), own, linked, bypass }))
     }
 
     /// Describes the leaks since the baseline in one line. `None` if there are none.
     fn describe_leaks(self, baseline: &Baseline) -> Result<Option<String>> {
+        if let Some(bypass) = &baseline.bypass
+            && let Some(text) = bypass.find(self.fault)?
+        {
+            return Ok(Some(text));
+        }
+
         let snapshot = Snapshot::of(self.ns);
         let leaks = snapshot.batch(|| self.leaks_since(baseline, &snapshot))?;
 

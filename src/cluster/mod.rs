@@ -31,8 +31,8 @@ pub(crate) use check::{Access, Check, Credentials, Evidence, Live, Question, Quo
 pub(crate) use etcd_endpoints::{ClientEndpoints, EndpointFinder};
 pub(crate) use export::ExportedCluster;
 pub(crate) use health::{
-    EtcdMember, HEALTH_TIMEOUT, HealthQuery, Observer, Role, Snapshot, answer_query, check_health, poll_health,
-    stateful_set_deadlock, validate_members,
+    EtcdMember, HEALTH_TIMEOUT, HealthQuery, Observer, Role, Snapshot, Vitals, answer_query, check_health,
+    check_vitals, poll_health, stateful_set_deadlock, validate_members,
 };
 pub(crate) use kube::{KubeOptions, KubePod};
 pub(crate) use node::{Commands, Node, NodeLocation};

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::endpoint::QueryError;
 use super::evidence::Evidence;
+use crate::id::Inode;
 
 /// Whether a member's process responds. The text is the reason, for display only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +61,9 @@ pub(crate) struct Answer {
     /// Those of the node's ports that are open for UDP, but not for TCP. Only its own namespace shows them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) udp_ports: Vec<u16>,
+    /// The sockets that listen on the node's ports. Only its own namespace shows them, and an older host reports none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) listeners: Option<Vec<Inode>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replication: Option<Replication>,
     /// Its quorum answer may come from a cache, and counts only while the member reaches the leader.
@@ -106,6 +110,7 @@ impl Answer {
             members: Vec::new(),
             is_removed: false,
             udp_ports: Vec::new(),
+            listeners: None,
             replication: None,
             must_reach_leader: false,
             alarms: Vec::new(),

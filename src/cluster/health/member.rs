@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command;
 use super::udp::udp_only_ports;
+use super::vitals::listeners;
 use crate::cluster::check::{
     Access, Answer, Check, Endpoint, Evidence, HttpPaths, Live, QueryError, Question, Quorum, first_to_accept,
 };
@@ -93,7 +94,9 @@ pub(super) fn own_view(
 
     let is_down = matches!(answer.live, Live::No(_));
     let mut answer = distrust_old_addresses(answer, &node, facts);
-    match udp_only_ports(&node, &others, &Snapshot::of(ns)) {
+    let snapshot = Snapshot::of(ns);
+    answer.listeners = listeners(&node, owns_loopback, &snapshot);
+    match udp_only_ports(&node, &others, &snapshot) {
         Ok(ports) => answer.udp_ports = ports,
         Err(error) => log::debug!("cannot list the UDP ports of node {}: {error:#}", node.name),
     }

@@ -16,10 +16,12 @@ mod replication;
 mod role;
 mod snapshot;
 mod udp;
+mod vitals;
 
 pub(crate) use deadlock::stateful_set_deadlock;
 pub(crate) use etcd_member::EtcdMember;
 pub(crate) use member::{HealthQuery, answer_query};
-pub(crate) use monitor::{HEALTH_TIMEOUT, Observer, check_health, poll_health, validate_members};
+pub(crate) use monitor::{HEALTH_TIMEOUT, Observer, check_health, check_vitals, poll_health, validate_members};
 pub(crate) use role::Role;
 pub(crate) use snapshot::Snapshot;
+pub(crate) use vitals::Vitals;

@@ -3,12 +3,13 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 
 use super::cross_check::discard_forwarded_answers;
 use super::member::HealthQuery;
 use super::replication::{discard_disconnected_replicas, is_stalled};
 use super::snapshot::Snapshot;
+use super::vitals::Vitals;
 use super::{command, member, udp};
 use crate::cluster::check::{Access, Answer, Check, Evidence, Live, Question, Quorum};
 use crate::cluster::node::Node;
@@ -161,6 +162,25 @@ fn check_once(evidence: Evidence, cluster: &Cluster, observers: &[Observer], tim
     Ok(snapshot)
 }
 
+/// Checks the process of one member, without waiting for the others.
+pub(crate) fn check_vitals(cluster: &Cluster, name: &str, timeout: Duration) -> Result<Vitals> {
+    let is_unlocated = cluster.node(name)?.location.is_none();
+    let mut resolved =
+        cluster.resolve(|node| node.name == name || (is_unlocated && node.is_member() && node.is_local()))?;
+    let position = resolved.iter().position(|one| one.node.name == name).context("unknown member")?;
+    let mut member = resolved.remove(position);
+    member.node.access = cluster.access(name)?;
+
+    // The others may share its namespace. Without a peer port, they are not contacted.
+    let mut members = vec![member.node.clone()];
+    for other in cluster.members().filter(|other| other.name != name) {
+        members.push(Node { peer_port: None, addresses: cluster.last_known_addresses(&other.name), ..other.clone() });
+    }
+    let evidence = if member.node.client_port.is_some() { Evidence::Passive } else { Evidence::Active };
+    let neighbour = resolved.iter().find_map(ResolvedNode::target);
+    Round { cluster, neighbour, members, timeout, evidence }.vitals(&member)
+}
+
 fn mark_removed_members(views: &mut [View], nodes: &[Node], cluster: &Cluster) -> Result<()> {
     for node in nodes {
         let is_removed = cluster.with_membership(&node.name, |membership| {
@@ -203,7 +223,7 @@ fn describe(view: &View) -> String {
 }
 
 fn not_running() -> Answer {
-    Answer::down("not running".into())
+    Answer { listeners: Some(Vec::new()), ..Answer::down("not running".into()) }
 }
 
 struct Round<'a> {
@@ -260,16 +280,32 @@ impl Round<'_> {
         })
     }
 
+    fn vitals(&self, member: &ResolvedNode) -> Result<Vitals> {
+        let node = &member.node;
+        if node.is_local() {
+            return Ok(Vitals::of(&self.own_view(member)?.answer));
+        }
+        if node.via().is_some() {
+            match self.remote_view(node) {
+                Ok(view) => return Ok(Vitals::of(&view.answer)),
+                // The command is meant for that host.
+                Err(_) if node.client_port.is_none() => return Ok(Vitals::default()),
+                // A kill may take down the whole host.
+                Err(error) => log::debug!("checking node {} from outside: {error:#}", node.name),
+            }
+        }
+        let responds = Vitals::of(&self.observe_from_outside(node)?).responds == Some(true);
+        Ok(Vitals { responds: Some(responds), listeners: None })
+    }
+
+    fn observe_from_outside(&self, node: &Node) -> Result<Answer> {
+        let here = NetNs::current()?;
+        member::observe(node, self.neighbour.map_or(&here, |target| &target.ns), None, self.timeout, self.evidence)
+    }
+
     /// Checks a member that has only addresses. A negative answer may be caused by the path, so it is unknown.
     fn confirm_from_outside(&self, node: &Node) -> Result<Answer> {
-        let here = NetNs::current()?;
-        let mut answer = member::observe(
-            node,
-            self.neighbour.map_or(&here, |target| &target.ns),
-            None,
-            self.timeout,
-            self.evidence,
-        )?;
+        let mut answer = self.observe_from_outside(node)?;
         let explain = |reason| format!("{reason} (checked from outside, because the node has only `addresses`)");
         if let Live::No(reason) = answer.live {
             answer.live = Live::Unknown(explain(reason));

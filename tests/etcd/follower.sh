@@ -7,13 +7,13 @@ source "$TESTS/kit/src/cluster.sh"
 test_every_step_chooses_the_follower_by_the_seed() {
   hosts 3
   for i in 1 2 3; do start_etcd $i 3 --election-timeout 5000; done
-  nodes 3 'check = "etcd", commands = { kill = "echo $PLAYDEAD_NODE >>chosen", start = "true", stop = "echo $PLAYDEAD_NODE >>chosen" }'
+  nodes 3 'check = "etcd", commands = { unplug = "echo $PLAYDEAD_NODE >>chosen", plug = "true", start = "echo $PLAYDEAD_NODE >>chosen" }'
   becomes 'n1:yes/yes n2:yes/yes n3:yes/yes leader:n'
   cat - nodes.toml >follower.toml <<'END'
 steps = [
   { fault = "dead-host 10.0.0.9 --node a-follower" },
-  { kill = "a-follower" },
-  { stop = "a-follower" },
+  { unplug = "a-follower" },
+  { start = "a-follower" },
   { pick = { as = "x", of = "a-follower" } },
   { run.command = "echo {{x}} >>chosen" },
 ]

@@ -460,8 +460,8 @@ fn nodes_of_a_file_are_broken_by_name_and_handled_by_its_commands() {
         addresses = ["10.77.0.11"]
         check = "etcd"
         [nodes.db.commands]
-        pause = "echo paused >> $PWD_OF_TEST"
-        resume = "echo resumed >> $PWD_OF_TEST"
+        pause = "echo paused >> $PWD_OF_TEST; kill -STOP $(ip netns pids $PLAYDEAD_NETNS)"
+        resume = "echo resumed >> $PWD_OF_TEST; kill -CONT $(ip netns pids $PLAYDEAD_NETNS)"
         [nodes.client]
         netns = "LAB-agent"
         [[steps]]

@@ -161,7 +161,7 @@ test_a_storm_on_tcp_checks_waits_for_liveness() {
 # tier: slow
 test_a_storm_injects_every_kind_of_fault() {
   source "$TESTS/kernel/scenario/helpers.sh"
-  nodes 2 'check = "tcp", client-port = 8080, commands = { kill = "echo kill >>calls", start = "echo start >>calls" }'
+  nodes 2 'check = "tcp", client-port = 8080, commands = { kill = "echo kill >>calls; control-server kill", start = "echo start >>calls; control-server start" }'
   # A storm skips a fault that is overdue, so the command ends it after the first one.
   for kind in dead-host dead-process hung-process unreachable lossy rebooted hush; do
     ends 0 playdead storm --nodes nodes.toml --kinds $kind --every 200ms --for 60s --quiet-end 60s --out $kind -- \
@@ -258,7 +258,7 @@ test_a_remote_check_command_answers_only_if_its_login_works() {
 
 test_a_rolling_restart_stops_nodes_whose_liveness_is_unknown() {
   hosts 2
-  nodes 2 'check.command = "true", commands = { stop = "echo stop >>calls", start = "echo start >>calls" }'
+  nodes 2 'check.command = "test ! -e down", commands = { stop = "echo stop >>calls; touch down", start = "echo start >>calls; rm down" }'
   echo 'telemetry.patience = "60s"' >>nodes.toml
   ends 0 scenario 'restart = { nodes = "all", ready = "quorum" }'
   [ "$(xargs <calls)" = "stop start stop start" ]

@@ -27,7 +27,7 @@ test_a_command_that_exits_before_the_first_fault_fails_the_storm() {
 
 # tier: slow
 test_a_storm_fails_if_its_command_exits_during_the_only_fault() {
-  nodes 2 'check.command = "true", commands = { kill = "true", start = "true", pause = "true", resume = "true" }'
+  nodes 2 'check.command = "test ! -e down", commands = { kill = "touch down", start = "rm down", pause = "touch down", resume = "rm down" }'
   reason="no fault lasted as planned, so nothing was tested: COMMAND exited during the first fault"
   # The fault is planned to last at least 2 s.
   cut_short() {

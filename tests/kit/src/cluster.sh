@@ -82,5 +82,6 @@ scenario() {
 # A `via` command finds playdead on the PATH.
 mkdir /run/bin /run/work
 ln -s "$PLAYDEAD" /run/bin/playdead
+ln -s "$TESTS/kit/src/control-server" /run/bin
 PATH=/run/bin:$PATH
 cd /run/work || exit

@@ -7,10 +7,8 @@ use anyhow::Result;
 use super::context::ScenarioContext;
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::Guard;
-use crate::cleanup::verb::Verb;
-use crate::cluster::{Evidence, HEALTH_TIMEOUT, Snapshot, stateful_set_deadlock};
+use crate::cluster::{Evidence, Snapshot, stateful_set_deadlock};
 use crate::record::Record;
-use crate::recorded_run::apply_to_nodes;
 use crate::recorded_run::faults::Faults;
 
 /// A description of what was observed: `Ok` if it meets the condition.
@@ -29,15 +27,6 @@ pub(super) struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    pub(super) fn act_on_nodes(&self, nodes: &[String], verb: Verb) -> Result<()> {
-        let actions = nodes.iter().map(|node| self.context.action(node, verb)).collect::<Result<Vec<_>>>()?;
-        // An action that fails may still have had its effect.
-        if let Some(undo) = verb.undone_by() {
-            nodes.iter().try_for_each(|node| self.guard.add(self.context.action(node, undo)?))?;
-        }
-        apply_to_nodes(verb, nodes, &actions, self.guard, self.record, self.cancel)
-    }
-
     /// Whether the node comes from `--kube`.
     pub(super) fn is_pod(&self, node: &str) -> bool {
         self.context.cluster.node(node).is_ok_and(|node| node.pod.is_some())
@@ -52,13 +41,7 @@ impl Runner<'_> {
         )
     }
 
-    /// A short telemetry timeout makes the timeline precise, but must not decide a verdict.
     pub(super) fn check_health(&self, evidence: Evidence, from: &[String]) -> Result<Snapshot> {
-        self.context.check_health(
-            evidence,
-            from,
-            self.context.scenario.telemetry.timeout.0.max(HEALTH_TIMEOUT),
-            self.cancel,
-        )
+        self.context.check_health(evidence, from, self.context.verdict_timeout(), self.cancel)
     }
 }

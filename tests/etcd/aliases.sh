@@ -3,10 +3,10 @@
 
 source "$TESTS/kit/src/cluster.sh"
 
-# The node commands only log their calls, and pause or resume the server.
+# The node commands log their calls.
 define_commands() {
-  log() { echo "$1 = 'echo $1 \$PLAYDEAD_NODE >>calls${2:+; kill -$2 \$(cat /run/\$PLAYDEAD_NODE.pid)}'"; }
-  member="check = 'etcd', commands = { $(log kill), $(log stop), $(log start), $(log pause STOP), $(log resume CONT) }"
+  log() { echo "$1 = 'echo $1 \$PLAYDEAD_NODE >>calls; control-server $1'"; }
+  member="check = 'etcd', commands = { $(log kill), $(log stop), $(log start), $(log pause), $(log resume) }"
   # called VERB: the nodes that got the command.
   called() { sed -n "s/^$1 //p" calls | sort | xargs; }
 }
@@ -110,12 +110,14 @@ test_followers_are_all_other_voters_and_keep_their_nodes_while_they_are_disrupte
     'run = { command = "echo $PLAYDEAD_NODE >where", node = "leader" }' \
     'expect.probe = "followers:2379 --node leader --only connect --expect alive"' \
     'pick = { as = "x", of = "followers" }' 'run.command = "echo {{x}} >picked"' \
-    'restart = { nodes = "followers", ready = "live" }' 'kill = "followers", for = "1ms"'
+    'restart = { nodes = "followers", ready = "quorum" }' 'kill = "followers", for = "1ms"'
   says "leader = $(leader)" "followers = ${others/ /, }"
-  [ "$(cat where)/$(called stop)/$(called kill)/$(called start)" = "$(leader)/$others/$others/$others" ]
+  twice=$(xargs -n 1 <<<"$others $others" | sort | xargs)
+  [ "$(cat where)/$(called stop)/$(called kill)/$(called start)" = "$(leader)/$others/$others/$twice" ]
   grep -w "$(cat picked)" <<<"$others"
 
   # A follower that is down is still a follower.
+  steady
   ends 3 scenario 'fault = "dead-host --node a-follower"' 'expect.quorum = "followers"' 'expect.quorum = "a-follower"'
   says "FAILED step 2 " "FAILED step 3 " "has no quorum"
 

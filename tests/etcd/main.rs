@@ -31,6 +31,7 @@ testkit::shell_modules!(
     json_fields,
     known_bugs,
     pasted_input,
+    real_failures,
     service_table,
     slow,
     storm_evidence,

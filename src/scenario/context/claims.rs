@@ -75,7 +75,12 @@ pub(super) fn validate_recovery(cluster: &Cluster) -> Result<()> {
 }
 
 /// The nodes that a claim is about. For claims about the quorum, `all` means the voters.
-fn subjects(claim: Claim, names: &Names, cluster: &Cluster, is_voter: impl Fn(&Node) -> bool) -> Vec<String> {
+pub(super) fn subjects(
+    claim: Claim,
+    names: &Names,
+    cluster: &Cluster,
+    is_voter: impl Fn(&Node) -> bool,
+) -> Vec<String> {
     if !names.is_all() {
         return cluster.expand_groups(&names.0);
     }
@@ -84,6 +89,18 @@ fn subjects(claim: Claim, names: &Names, cluster: &Cluster, is_voter: impl Fn(&N
         .filter(|member| !claim.needs_vote() || is_voter(member))
         .map(|member| member.name.clone())
         .collect()
+}
+
+/// The members that must be up for the test to hold.
+pub(in crate::scenario) fn required_members(test: &ClusterTest, cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
+    let steady = test.steady.map(|_| (Claim::Quorum, Names::all()));
+    let mut members = Vec::new();
+    for (claim, names) in test.claims.iter().chain(&steady) {
+        if matches!(claim, Claim::Quorum | Claim::Live) {
+            members.extend(subjects(*claim, names, cluster, |member| snapshot.is_voter(&member.name)));
+        }
+    }
+    members
 }
 
 /// Describes each part of the test that is false or unknown.

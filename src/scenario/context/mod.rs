@@ -2,19 +2,23 @@
 
 mod actions;
 pub(super) mod aliases;
+mod baseline;
 pub(super) mod check;
 pub(super) mod claims;
 mod operation;
+pub(super) mod outages;
 pub(super) mod sides;
 mod stand_ins;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
 use self::aliases::HostNames;
+use self::baseline::Baseline;
+use self::outages::Outages;
 use super::file::{Names, Scenario, parse};
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::verb::Verb;
@@ -26,8 +30,8 @@ use super::storm::Storm;
 use super::storm::lab_route::LabVictims;
 use super::storm::victims::Victims;
 use crate::cluster::{
-    self, Cluster, Evidence, Lines, Node, NodeLocation, NodesFile, Observer, OtherNames, Presence, ResolvedNode,
-    Snapshot,
+    self, Cluster, Evidence, HEALTH_TIMEOUT, Lines, Node, NodeLocation, NodesFile, Observer, OtherNames, Presence,
+    ResolvedNode, Snapshot,
 };
 use crate::error::Usage;
 use crate::fault::Overrides;
@@ -36,6 +40,7 @@ use crate::lab;
 use crate::linux::file::read_text;
 use crate::linux::netns::NetNs;
 use crate::linux::process::privilege::Privilege;
+use crate::linux::thread::lock;
 use crate::ops::{Executor, node_hosts};
 use crate::session::sudo;
 
@@ -81,6 +86,8 @@ pub(crate) struct ScenarioContext {
     pub(super) privilege: Privilege,
     pub(super) executor: Executor,
     host_names: HostNames,
+    pub(super) baseline: Mutex<Baseline>,
+    pub(super) outages: Mutex<Outages>,
 }
 
 impl ScenarioContext {
@@ -153,6 +160,8 @@ impl ScenarioContext {
             directory,
             privilege,
             host_names: HostNames::default(),
+            baseline: Mutex::default(),
+            outages: Mutex::default(),
         };
         if let Some(storm) = storm {
             let can_kill =
@@ -194,7 +203,25 @@ impl ScenarioContext {
     ) -> Result<Snapshot> {
         let cluster = Arc::clone(&self.cluster);
         let observers = from.iter().cloned().map(Observer::Node).collect::<Vec<_>>();
-        let check = move || cluster::check_health(evidence, &cluster, &observers, timeout);
+        let start = Instant::now();
+        let snapshot =
+            self.run_check(cancel, move || cluster::check_health(evidence, &cluster, &observers, timeout))?;
+        lock(&self.baseline).observe(&snapshot);
+        lock(&self.outages).observe(&snapshot, start);
+        Ok(snapshot)
+    }
+
+    /// A short telemetry timeout makes the timeline precise, but must not decide a verdict.
+    pub(super) fn verdict_timeout(&self) -> Duration {
+        self.scenario.telemetry.timeout.0.max(HEALTH_TIMEOUT)
+    }
+
+    /// Runs a health check, and stops waiting for it if the run is cancelled.
+    pub(super) fn run_check<T: Send + 'static>(
+        &self,
+        cancel: &CancelToken,
+        check: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         // A check command must not outlive this process, so it cannot be abandoned.
         if self.cluster.members().any(|member| member.check_command().is_some()) {
             check()

@@ -110,6 +110,17 @@ pub(crate) enum Action {
     OneOf(Vec<Branch>),
 }
 
+impl Action {
+    /// Whether the action injects a fault or causes a real failure.
+    pub(in crate::scenario) fn disrupts(&self) -> bool {
+        match self {
+            Self::Inject(_) => true,
+            Self::Do(verb, _) => verb.is_failure(),
+            _ => false,
+        }
+    }
+}
+
 /// A fault, a flap or a partition.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Inject {
@@ -333,6 +344,11 @@ pub(crate) enum Claim {
 }
 
 impl Claim {
+    /// Whether a member can satisfy the claim just by being dead.
+    pub(in crate::scenario) fn holds_when_down(self) -> bool {
+        matches!(self, Self::NoQuorum | Self::NotAble | Self::NotLive)
+    }
+
     /// Whether the claim is about voters, so that `all` and the sides of a partition omit other members.
     pub(crate) fn needs_vote(self) -> bool {
         matches!(self, Self::Quorum | Self::NoQuorum | Self::Able | Self::NotAble)
@@ -525,13 +541,8 @@ impl TryFrom<Raw> for Step {
         let mut given = actions.into_iter().filter_map(|(key, action)| Some((key, action?)));
         let at = raw.at.map(|time| time.0);
         let lasts = raw.r#for.map(|time| time.0);
-        let is_undone = |action: &Action| match action {
-            Action::Inject(_) => true,
-            Action::Do(verb, _) => verb.undone_by().is_some(),
-            _ => false,
-        };
         match (given.next(), given.count()) {
-            (Some((key, action)), 0) if lasts.is_some() && !is_undone(&action) => Err(format!(
+            (Some((key, action)), 0) if lasts.is_some() && !action.disrupts() => Err(format!(
                 "`for` is not valid with {key}, only with fault, flap, partition, kill, stop, pause, unplug"
             )),
             (Some(_), 0) if lasts == Some(Duration::ZERO) => Err("`for` must be greater than zero, e.g. 100ms".into()),

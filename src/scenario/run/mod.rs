@@ -29,6 +29,7 @@ use crate::recorded_run::{Ended, Failure, Header, RunContext, WorkFiles, begin, 
 pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel: &CancelToken) -> Result<Ended> {
     let guard = &begin(record, header(context), &context.work, &context.privilege)?;
     clean_up_before(context, record)?;
+    context.take_baseline(cancel)?;
     let mut captures = if pcap { capture::start(context, record, guard)? } else { Vec::new() };
     let telemetry = &context.scenario.telemetry;
     let is_watched = telemetry.on && context.cluster.members().next().is_some();

@@ -8,6 +8,7 @@ use crate::cluster::{Evidence, ResolvedNode};
 use crate::error::NotRunning;
 use crate::fault::joined;
 use crate::fault::symptoms::observation::Observation;
+use crate::linux::thread::lock;
 use crate::ops;
 use crate::record::Event;
 use crate::scenario::context::claims;
@@ -71,7 +72,11 @@ impl Runner<'_> {
             Test::Cluster(test) => {
                 let snapshot = self.check_health(claims::needed_evidence(test), test.from.as_slice())?;
                 let unmet = claims::unmet(test, cluster, &snapshot, steady);
-                Ok(if unmet.is_empty() { Ok(steady.summary(&snapshot)) } else { Err(unmet.join("; ")) })
+                if !unmet.is_empty() {
+                    return Ok(Err(unmet.join("; ")));
+                }
+                lock(&self.context.outages).mark_awaited(&claims::required_members(test, cluster, &snapshot));
+                Ok(lock(&self.context.baseline).accept(test, cluster, &snapshot).map(|()| steady.summary(&snapshot)))
             }
             Test::Recovered(duration) => {
                 let snapshot = self.check_health(Evidence::Active, &[])?;

@@ -5,6 +5,7 @@ mod background;
 mod command;
 mod condition;
 mod pick;
+mod real_failures;
 mod restart;
 mod stays;
 mod stopwatch;
@@ -96,6 +97,10 @@ impl<'a> Steps<'a> {
         }
 
         self.background.wait_for_exits(&self.runner)?;
+        match self.runner.close_outages(&self.runner.context.cluster.names()) {
+            Err(Failure::Unmet(reason)) => self.failures.push(reason),
+            closed => closed?,
+        }
         self.storm_failure = self.storm.failure();
         if let Some(condition) = early_recovery
             && self.background.has_ended()
@@ -144,10 +149,10 @@ impl<'a> Steps<'a> {
         !left.is_zero() && !self.is_obsolete(step) && self.runner.cancel.sleep(left.min(POLL_INTERVAL))
     }
 
-    /// Waits for the step's `for`.
-    fn hold(&mut self, step: &Step) -> Result<Hold> {
+    /// Waits for the step's `for`, which counts from `start`.
+    fn hold(&mut self, step: &Step, start: Instant) -> Result<Hold> {
         let Some(duration) = step.lasts else { return Ok(Hold::UndoneLater) };
-        let deadline = Instant::now() + duration;
+        let deadline = start + duration;
         loop {
             self.storm.check_route(&self.background.sessions())?;
             if !self.pause(step, deadline) {
@@ -207,6 +212,9 @@ impl<'a> Steps<'a> {
             Action::Wait(condition) => self.condition(step, condition, condition.within.unwrap_or(DEFAULT_WAIT)),
             Action::Expect(condition) => self.condition(step, condition, condition.within.unwrap_or_default()),
             action => {
+                if action.disrupts() {
+                    self.runner.context.update_baseline(self.runner.cancel)?;
+                }
                 let resolved = self.resolver.resolve(&self.runner, action, Role::ELECTION_TIMEOUT)??;
                 self.act(step, &resolved.action)
             }
@@ -243,17 +251,17 @@ impl<'a> Steps<'a> {
         match action {
             Action::Inject(inject) => {
                 let title = step.name.clone().unwrap_or_else(|| describe::describe_action(&step.action));
-                Ok(self.inject(step, inject, &title)?)
+                self.inject(step, inject, &title)
             }
             Action::Heal(names) => Ok(self.heal(names)?),
             Action::Do(verb, nodes) => {
                 let nodes = self.runner.context.nodes_to_change(nodes, *verb)?;
-                self.runner.act_on_nodes(&nodes, *verb)?;
+                let applied = self.runner.act_on_nodes(&nodes, *verb)?;
                 if *verb == Verb::Kill && nodes.iter().any(|node| self.runner.is_pod(node)) {
                     let text = "Kubernetes replaces a killed pod at once; use `stop` to keep it down".into();
                     self.runner.record.note(text);
                 }
-                let hold = self.hold(step)?;
+                let hold = self.hold(step, applied)?;
                 if hold == Hold::Complete && step.is_storm_fault() {
                     self.storm.add_complete_fault();
                 }
@@ -279,7 +287,7 @@ impl<'a> Steps<'a> {
         }
     }
 
-    fn inject(&mut self, step: &Step, inject: &Inject, title: &str) -> Result<()> {
+    fn inject(&mut self, step: &Step, inject: &Inject, title: &str) -> Result<(), Failure> {
         let Runner { context, cancel, faults, guard, .. } = self.runner;
         let injection = context.injection(inject)?;
         let prepared = context.prepare(&injection, step.lasts, false, &mut self.sockets)?;
@@ -290,9 +298,9 @@ impl<'a> Steps<'a> {
             Some(Then::Kill(node)) => killed.push(node.clone()),
             None => {}
         }
-        self.runner.act_on_nodes(&killed, Verb::Kill)?;
+        let applied = self.runner.act_on_nodes(&killed, Verb::Kill)?;
 
-        let hold = self.hold(step)?;
+        let hold = self.hold(step, applied)?;
         if hold == Hold::UndoneLater {
             return Ok(());
         }
@@ -305,7 +313,7 @@ impl<'a> Steps<'a> {
                 self.storm.add_complete_fault();
             }
         }
-        self.runner.act_on_nodes(&killed, Verb::Start)
+        self.runner.act_on_nodes(&killed, Verb::Start).map(drop)
     }
 
     fn heal(&self, names: &Names) -> Result<()> {

@@ -6,15 +6,15 @@ use anyhow::Result;
 
 use crate::cleanup::verb::Verb;
 use crate::cluster::{Evidence, View};
+use crate::linux::thread::{at_once, lock};
 use crate::recorded_run::Failure;
 use crate::scenario::context::claims::Steady;
+use crate::scenario::context::outages::Witness;
 use crate::scenario::file::describe;
 use crate::scenario::file::{Order, ReadyCheck, Restart};
 use crate::scenario::state::Runner;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a killed process may keep responding. After that, it is assumed to have been restarted externally.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for one run of a readiness command.
 const READY_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -39,71 +39,101 @@ impl Runner<'_> {
     }
 
     fn restart_in_order(&self, spec: &Restart, nodes: &[String]) -> Result<(), Failure> {
-        // If all nodes are running, restart them all. Otherwise start only those that are down. Pods are always deleted.
-        let is_rolling = nodes.iter().all(|node| self.is_pod(node)) || self.down_after_exit(nodes)?.is_empty();
         if spec.order == Order::AllAtOnce {
-            self.restart_nodes(nodes, is_rolling)?;
+            self.restart_nodes(spec, nodes)?;
             return nodes.iter().try_for_each(|node| self.wait_ready(spec, node, nodes, &[]));
         }
         for (index, node) in nodes.iter().enumerate() {
-            self.restart_nodes(std::slice::from_ref(node), is_rolling)?;
-            self.wait_ready(spec, node, nodes, if is_rolling { &[] } else { &nodes[index + 1..] })?;
+            self.restart_nodes(spec, std::slice::from_ref(node))?;
+            let later = &nodes[index + 1..];
+            let mut waiting = Vec::new();
+            for (node, is_running) in later.iter().zip(self.are_running(later)?) {
+                if is_running != Some(true) {
+                    waiting.push(node.clone());
+                }
+            }
+            self.wait_ready(spec, node, nodes, &waiting)?;
         }
         Ok(())
     }
 
-    fn restart_nodes(&self, nodes: &[String], is_rolling: bool) -> Result<()> {
-        if is_rolling {
-            self.act_on_nodes(&self.context.without_absent_pods(nodes), Verb::Stop)?;
-        }
-        // Stopping a pod waits until it is down.
-        let down =
-            if nodes.iter().all(|node| self.is_pod(node)) { nodes.to_vec() } else { self.down_after_exit(nodes)? };
-        for node in nodes.iter().filter(|node| !down.contains(node)) {
-            self.record.note(format!("{node} is already running"));
-        }
-        self.act_on_nodes(&down, Verb::Start)
-    }
+    /// Stops those of the nodes that run, and starts all of them.
+    fn restart_nodes(&self, spec: &Restart, nodes: &[String]) -> Result<(), Failure> {
+        // A paused process cannot shut down.
+        let mut paused = nodes.to_vec();
+        paused.retain(|node| self.failure_of(node) == Some(Verb::Pause));
+        self.act_on_nodes(&paused, Verb::Resume)?;
 
-    /// Returns the nodes that are down, after waiting for those stopped by this run to exit. A killed process keeps
-    /// responding until all of its threads have exited.
-    fn down_after_exit(&self, nodes: &[String]) -> Result<Vec<String>> {
-        let start = Instant::now();
-
-        loop {
-            let down = self.down(nodes)?;
-            let is_exiting = nodes.iter().any(|node| !down.contains(node) && self.was_stopped(node));
-            if !is_exiting || start.elapsed() >= EXIT_TIMEOUT || !self.cancel.sleep(POLL_INTERVAL) {
-                return Ok(down);
+        let mut running = Vec::new();
+        let mut unknown = Vec::new();
+        for (node, is_running) in nodes.iter().zip(self.are_running(nodes)?) {
+            match is_running {
+                Some(true) => running.push(node.clone()),
+                Some(false) if self.was_stopped(node) => {}
+                Some(false) => self.record.note(format!("{node} is not running, so it is only started")),
+                None => unknown.push(node.clone()),
             }
         }
+        self.act_on_nodes(&self.context.without_absent_pods(&running), Verb::Stop)?;
+        for node in &unknown {
+            self.stop_if_running(spec, node)?;
+        }
+
+        // The old process is gone, so a restart by a supervisor counts too.
+        let stopped = lock(&self.context.outages).take(|outage| running.contains(&outage.node));
+        let mut down = nodes.to_vec();
+        for outage in self.returned(stopped)? {
+            self.record.note(format!("{} has restarted by itself", outage.node));
+            down.retain(|node| *node != outage.node);
+        }
+        self.act_on_nodes(&down, Verb::Start).map(drop)
     }
 
-    /// Whether this run has killed or stopped the node, and not started it since.
+    /// Stops a node that may be down already, in which case its command may fail.
+    fn stop_if_running(&self, spec: &Restart, node: &str) -> Result<(), Failure> {
+        if self.context.action(node, Verb::Stop).is_err() {
+            self.record
+                .note(format!("cannot confirm the restart of {node}: it may be running, and has no stop command"));
+            return Ok(());
+        }
+        match self.act_on_nodes(&[node.to_owned()], Verb::Stop) {
+            Err(Failure::Error(error)) => {
+                if self.evaluate(&spec.ready.test(node), &mut Steady::default(), READY_CHECK_TIMEOUT)?.is_ok() {
+                    return Err(error.into());
+                }
+                self.record.note(format!("assuming that {node} is down: {error:#}"));
+                Ok(())
+            }
+            stopped => stopped.map(drop),
+        }
+    }
+
+    /// The real failure that this run has caused on the node, unless the node is meant to be back.
+    fn failure_of(&self, node: &str) -> Option<Verb> {
+        let outages = lock(&self.context.outages);
+        let outage = outages.get(node)?;
+        if outage.is_awaited { None } else { Some(outage.verb) }
+    }
+
     fn was_stopped(&self, node: &str) -> bool {
-        self.context.action(node, Verb::Start).is_ok_and(|start| self.guard.is_pending(&start))
+        matches!(self.failure_of(node), Some(Verb::Kill | Verb::Stop))
     }
 
-    /// The nodes that are presumably down. This decides what to start, and is no evidence for a verdict.
-    fn down(&self, nodes: &[String]) -> Result<Vec<String>> {
-        let cluster = &self.context.cluster;
-        // A check command may be the only sign of life.
-        let has_command = cluster.members().any(|member| member.check_command().is_some());
-        let evidence = if has_command { Evidence::Active } else { Evidence::Passive };
-        let observed = cluster.members().next().map(|_| self.check_health(evidence, &[])).transpose()?;
-        let is_down = |node: &&String| {
-            let Some(view) = observed.as_ref().and_then(|observed| observed.view(node, None)) else {
-                // Without a health check, only an engine knows what its own `start` would do.
-                let has_engine =
-                    cluster.node(node).is_ok_and(|node| node.container().is_some() && node.commands.start.is_none());
-                return !has_engine || cluster.target(node).is_err();
-            };
-            // A local port that gives an unclear answer still has a server. A remote host may be switched off.
-            let has_local_port = self.context.cluster.node(node).is_ok_and(|node| node.client_port.is_some())
-                && self.context.cluster.target(node).is_ok();
-            !view.live().unwrap_or_else(|| !self.was_stopped(node) && (has_local_port || view.quorum() == Some(true)))
-        };
-        Ok(nodes.iter().filter(is_down).cloned().collect())
+    fn are_running(&self, nodes: &[String]) -> Result<Vec<Option<bool>>> {
+        at_once(nodes.iter().map(|node| || self.is_running(node)).collect()).into_iter().collect()
+    }
+
+    /// `None` if that is unknown. For a node that this run has stopped, the start verifies that it has stayed down.
+    fn is_running(&self, node: &str) -> Result<Option<bool>> {
+        Ok(match self.witness(node, Verb::Start)? {
+            // A pod is always deleted.
+            Witness::Kubernetes => Some(true),
+            Witness::Lab => Some(!self.context.repairs()?.contains(&(node.to_owned(), Verb::Start))),
+            _ if self.was_stopped(node) => Some(false),
+            Witness::Engine => Some(self.context.cluster.target(node).is_ok()),
+            Witness::HealthCheck => self.find_process(node)?.is_running(),
+            Witness::None => None,
+        })
     }
 
     /// Waits until `node` is ready. `all` lists the nodes of the step, and `later` those that start only after `node`.

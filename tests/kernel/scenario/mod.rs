@@ -1,3 +1,14 @@
 //! `playdead run` and `playdead storm` without etcd.
 
-testkit::shell_modules!(background, health_checks, input, records, restarts, stays, step_processes, storm, used_by);
+testkit::shell_modules!(
+    background,
+    health_checks,
+    input,
+    real_failures,
+    records,
+    restarts,
+    stays,
+    step_processes,
+    storm,
+    used_by
+);

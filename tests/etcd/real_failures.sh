@@ -1,0 +1,26 @@
+#!/usr/bin/env bash
+# Real failures of etcd by a node's own commands. kernel/scenario/real_failures.sh has the cases for any server.
+
+source "$TESTS/kit/src/cluster.sh"
+
+# tier: slow
+test_a_member_without_a_quorum_is_told_from_a_dead_one() {
+  killed_by() { nodes 3 "check = 'etcd', commands = { kill = '$1', start = 'control-server start' }"; }
+  hosts 3
+  for i in 1 2; do start_etcd $i 3; done
+  killed_by 'control-server kill'
+  becomes 'n1:yes/yes n2:yes/yes'
+
+  ends 3 scenario 'partition = "--isolate n3"' 'expect.no-quorum = "minority"' 'expect.not-able = "n3"'
+  [ "$(grep -c '^FAILED step.*n3 has been down since before the run' <<<"$said")" = 2 ] || fail "$said"
+  ends 0 scenario 'partition = "--isolate n1"' 'wait.no-quorum = "all"'
+
+  # The new process accepts clients, but does not answer them.
+  signal KILL 2
+  killed_by 'control-server kill; control-server start'
+  ends 3 scenario 'kill = "n1"' 'start = "n1"'
+  says "n1 did not stay down"
+  killed_by 'control-server kill'
+  ends 0 scenario 'kill = "n1"' 'start = "n1"'
+  [[ $said != *"cannot confirm"* ]]
+}

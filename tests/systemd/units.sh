@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Tests that need systemd as PID 1. They use the machine's own network, so run them in a VM, as scripts/test-vm does.
 #
-#   DISPOSABLE=yes PLAYDEAD=/PATH/TO/BINARY tests/systemd/units.sh
+#   DISPOSABLE=yes PLAYDEAD=/PATH/TO/BINARY tests/systemd/units.sh [TEST...]
 DEADLINE=120
 # shellcheck source=tests/kit/src/script.sh
 source "$(dirname "$0")/../kit/src/script.sh"
 # shellcheck source=tests/kit/src/hold.sh
 source "$(dirname "$0")/../kit/src/hold.sh"
+etcd_nodes=$(realpath "$(dirname "$0")/etcd.toml")
 
 # start UNIT COMMAND...
 start() { systemd-run --quiet --collect --property DefaultDependencies=no --unit "$@"; }
@@ -137,6 +138,34 @@ a_fault_on_the_only_published_port_spares_later_containers() {
   systemctl stop engine runtime
 }
 
+# scenario NODES STEP...: each step is the inside of a TOML table.
+scenario() {
+  { echo "steps = ["; printf '{ %s },\n' "${@:2}"; echo "]"; cat "$1"; } >scenario.toml
+  playdead run scenario.toml --privileged
+}
+
+a_kill_of_debians_etcd_counts_only_if_systemd_does_not_undo_it() {
+  local up='wait = { quorum = "all", within = "2m" }'
+  local outage=("$up" 'kill = "etcd1"' 'sleep = "5s"' 'start = "etcd1"' "$up")
+  # The VM boots no other units, and the machine's own etcd data must not matter.
+  mkdir -p /run/systemd/system/etcd.service.d
+  printf '%s\n' '[Unit]' DefaultDependencies=no '[Service]' RuntimeDirectory=etcd RuntimeDirectoryPreserve=yes \
+    Environment=ETCD_DATA_DIR=/run/etcd/data >/run/systemd/system/etcd.service.d/vm.conf
+  systemctl daemon-reload
+  systemctl start etcd
+
+  sed /Restart=no/d "$etcd_nodes" >naive.toml
+  ends 3 scenario naive.toml "${outage[@]}"
+  says "etcd1 did not stay down after the kill in step 2"
+  ends 0 scenario naive.toml 'kill = "etcd1"' "$up"
+
+  ends 0 scenario "$etcd_nodes" "${outage[@]}" 'pause = "etcd1", for = "2s"' "$up" 'stop = "etcd1", for = "1s"' "$up" \
+    'restart = { nodes = "all", ready = "quorum", within = "2m" }'
+  [[ $said != *"cannot confirm"* ]]
+  [ "$(systemctl show --value --property Restart etcd)" = on-abnormal ]
+  systemctl stop etcd
+}
+
 [ "${DISPOSABLE:-}" = yes ] || { echo "this script changes the machine's network; run scripts/test-vm"; exit 2; }
 [ "$(cat /proc/1/comm)" = systemd ]
 [ "$(findmnt --noheadings --types cgroup,cgroup2 --output FSTYPE)" = cgroup2 ]
@@ -147,7 +176,9 @@ tests=(
   a_restarted_unit_ends_its_fault_early
   a_server_that_shares_its_unit_is_moved_until_the_heal
   a_fault_on_the_only_published_port_spares_later_containers
+  a_kill_of_debians_etcd_counts_only_if_systemd_does_not_undo_it
 )
+[ $# = 0 ] || tests=("$@")
 for test in "${tests[@]}"; do
   "$test"
   echo "test $test ... ok"

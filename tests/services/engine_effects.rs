@@ -68,3 +68,15 @@ fn an_engine_command_without_effect_fails_the_run() {
     let (before, output) = (started(), ignoring(machine, "none", "job", "steps = [{ start = 'db' }]", "run"));
     assert!(output.status.success() && started() != before, "{output:?}");
 }
+
+#[test]
+fn a_killed_container_must_stay_down_until_its_start() {
+    let machine = &Machine::with(&["docker"]);
+    machine.start("docker", "db", "--network none --restart always", "sleep infinity");
+    for (supervisor, code) in [("docker start db", 3), ("true", 0)] {
+        let steps = format!("steps = [{{ kill = 'db' }}, {{ run.command = '{supervisor}' }}, {{ start = 'db' }}]");
+        let output = ignoring(machine, "", "db", &steps, "run");
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert_eq!(String::from_utf8_lossy(&output.stdout).contains("db did not stay down"), code == 3, "{output:?}");
+    }
+}

@@ -88,6 +88,11 @@ impl HealthCheck {
         }
     }
 
+    fn is_back(&self, effect: Effect, victim: &String) -> bool {
+        let must_be_down = matches!(effect, Effect::Down | Effect::MajorityDown);
+        self.with_quorum.contains(victim) || (must_be_down && self.isolated.contains(victim))
+    }
+
     fn shows(&self, effect: Effect, victim: &String) -> bool {
         let has_other_leader = self.leadership.as_ref().is_some_and(|(leader, _)| leader != victim);
         match effect {
@@ -127,14 +132,12 @@ impl HealthLog {
         lock(&self.0).iter().find(|check| check.start > since && check.leadership.is_some()).map(|check| check.end)
     }
 
-    /// The end of the first check after `since` that showed the failure. `None` if a victim still had a quorum later,
-    /// because the failure then did not last.
+    /// The end of the first check after `since` that showed the failure. `None` if a victim was back later.
     pub(in crate::drill) fn confirmation(&self, effect: Effect, victims: &[String], since: Instant) -> Option<Instant> {
         let checks = lock(&self.0);
         let later = &checks[checks.partition_point(|check| check.start < since)..];
         let first = later.iter().position(|check| victims.iter().all(|victim| check.shows(effect, victim)))?;
-        let has_lasted =
-            later[first..].iter().flat_map(|check| &check.with_quorum).all(|member| !victims.contains(member));
+        let has_lasted = !later[first..].iter().any(|check| victims.iter().any(|victim| check.is_back(effect, victim)));
         has_lasted.then_some(later[first].end)
     }
 
@@ -199,6 +202,7 @@ mod tests {
             (Effect::MajorityDown, &["-"], false),
             (Effect::Down, &["-"], true),
             (Effect::Down, &["-/2"], false),
+            (Effect::Down, &["-", "-/2"], false),
         ] {
             let victims = if effect == Effect::Down { vec!["1".into(), "2".into()] } else { vec!["1".into()] };
             let confirmation = log(zero, checks).confirmation(effect, &victims, zero);

@@ -24,3 +24,17 @@ test_a_member_without_a_quorum_is_told_from_a_dead_one() {
   ends 0 scenario 'kill = "n1"' 'start = "n1"'
   [[ $said != *"cannot confirm"* ]]
 }
+
+# tier: slow
+test_a_member_that_never_had_a_quorum_does_not_prove_a_partition() {
+  hosts 3
+  nodes 3 'check = "etcd"'
+  for i in 1 2 3; do start_etcd $i 3; done
+  becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
+  ip link set p3 down
+  eventually ip netns exec n3 sh -c "curl -s 127.0.0.1:2379/metrics | grep -x 'etcd_server_has_leader 0'"
+  harmless='fault = "dead-host 10.0.0.99 --node n3"'
+  ends 3 scenario "$harmless" 'expect.no-quorum = "n3"'
+  says "n3 has been without a quorum since before the run"
+  ends 0 scenario 'expect.no-quorum = "n3"' "$harmless" 'expect.no-quorum = "n3"'
+}

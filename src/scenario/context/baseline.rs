@@ -1,9 +1,10 @@
-//! The members that have been down since before the run.
+//! The members that have been down, or without a quorum, since before the run.
 //!
 //! Such a member satisfies `no-quorum`, `not-live` and `not-able` whatever a fault does. From the first fault on, these
 //! claims therefore need another member as evidence, unless the scenario shows that it expects the member to be down.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use anyhow::Result;
 
@@ -11,14 +12,19 @@ use super::ScenarioContext;
 use super::claims::subjects;
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::verb::Verb;
-use crate::cluster::{Cluster, Evidence, Snapshot, Vitals};
+use crate::cluster::{Cluster, Evidence, Snapshot, Vitals, poll_health};
 use crate::linux::thread::lock;
 use crate::scenario::file::{Action, Claim, ClusterTest, Test};
+
+/// The run may begin during an election.
+const ELECTION_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(in crate::scenario) struct Baseline {
     /// The members that no check has found alive, with their first state.
     down: BTreeMap<String, Vitals>,
+    /// The members that were live at first, but that no check has found with a quorum.
+    isolated: BTreeSet<String>,
     /// The members that the scenario expects to be down, until it starts them.
     intended: BTreeSet<String>,
     is_disrupted: bool,
@@ -27,6 +33,9 @@ pub(in crate::scenario) struct Baseline {
 impl Baseline {
     pub(super) fn observe(&mut self, snapshot: &Snapshot) {
         for view in &snapshot.views {
+            if view.quorum() == Some(true) {
+                self.isolated.remove(&view.node);
+            }
             let Some(first) = self.down.get(&view.node) else { continue };
             let now = Vitals::of(&view.answer);
             if now.responds == Some(true) || now.has_new_listener(first) {
@@ -38,6 +47,7 @@ impl Baseline {
     pub(in crate::scenario) fn mark_started(&mut self, nodes: &[String], cluster: &Cluster) {
         for name in nodes {
             self.intended.remove(name);
+            self.isolated.clear();
             // A check command cannot show that a member runs without a quorum.
             if cluster.node(name).is_ok_and(|node| node.client_port.is_none()) {
                 self.down.remove(name);
@@ -64,14 +74,22 @@ impl Baseline {
 
             let down = self.unexpectedly_down(&names);
             if down.len() == names.len() {
-                return Err(proves_nothing(&down));
+                return Err(proves_nothing(&down, "down"));
             }
             let down = self.unexpectedly_down(&voters);
             if *claim != Claim::NotLive && 2 * down.len() >= voters.len() && !down.is_empty() {
-                return Err(proves_nothing(&down));
+                return Err(proves_nothing(&down, "down"));
+            }
+            if *claim == Claim::NoQuorum && names.iter().all(|name| self.unexpectedly_lacks_quorum(name)) {
+                return Err(proves_nothing(&names, "without a quorum"));
             }
         }
         Ok(())
+    }
+
+    /// A member that is meant to be down may be why the others have no quorum.
+    fn unexpectedly_lacks_quorum(&self, name: &str) -> bool {
+        self.intended.is_empty() && (self.isolated.contains(name) || self.down.contains_key(name))
     }
 
     fn unexpectedly_down(&self, names: &[String]) -> Vec<String> {
@@ -79,12 +97,17 @@ impl Baseline {
     }
 }
 
-fn proves_nothing(down: &[String]) -> String {
+fn isolated_members(snapshot: &Snapshot) -> BTreeSet<String> {
+    let isolated = snapshot.views.iter().filter(|view| view.live() == Some(true) && view.quorum() == Some(false));
+    isolated.map(|view| view.node.clone()).collect()
+}
+
+fn proves_nothing(members: &[String], state: &str) -> String {
     format!(
-        "{} {} been down since before the run, so the condition holds without any fault; if that is intended, expect \
-         `not-live` or `no-quorum` before the first fault",
-        down.join(", "),
-        if down.len() == 1 { "has" } else { "have" }
+        "{} {} been {state} since before the run, so the condition holds without any fault; if that is intended, \
+         expect `not-live` or `no-quorum` before the first fault",
+        members.join(", "),
+        if members.len() == 1 { "has" } else { "have" }
     )
 }
 
@@ -94,7 +117,8 @@ impl ScenarioContext {
         if self.negative_tests().is_empty() || !self.plan.steps.iter().any(|planned| planned.step.action.disrupts()) {
             return Ok(());
         }
-        let snapshot = match self.check_for_life(cancel) {
+        let is_settled = |snapshot: &Snapshot| cancel.is_cancelled() || isolated_members(snapshot).is_empty();
+        let snapshot = match poll_health(ELECTION_TIME, || self.check_for_life(cancel), is_settled) {
             Err(_) if cancel.is_cancelled() => return Ok(()),
             snapshot => snapshot?,
         };
@@ -106,6 +130,7 @@ impl ScenarioContext {
                 baseline.down.entry(view.node.clone()).or_insert(vitals);
             }
         }
+        baseline.isolated = isolated_members(&snapshot);
         baseline.observe(&snapshot);
         baseline.intended = self.meant_to_be_down(baseline.down.len() == self.cluster.members().count())?;
         Ok(())
@@ -115,7 +140,7 @@ impl ScenarioContext {
     pub(in crate::scenario) fn update_baseline(&self, cancel: &CancelToken) -> Result<()> {
         lock(&self.baseline).is_disrupted = true;
         let down = lock(&self.baseline).unexpectedly_down(&self.cluster.member_names());
-        if !down.is_empty() {
+        if !down.is_empty() || !lock(&self.baseline).isolated.is_empty() {
             self.check_for_life(cancel)?;
         }
         Ok(())

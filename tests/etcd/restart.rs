@@ -131,7 +131,7 @@ fn all_at_once_comes_back_with_a_check_that_needs_a_quorum() {
 #[testkit::slow_test]
 fn a_command_that_wants_a_quorum_is_found_out_when_its_time_is_over() {
     let lab = Lab::up(3);
-    let command = "ETCDCTL_API=3 etcdctl --endpoints $PLAYDEAD_NODE:2379 --command-timeout 300ms get x";
+    let command = "etcdctl --endpoints $PLAYDEAD_NODE:2379 --command-timeout 300ms get x";
     let (code, said) = restart(&lab, &format!("ready.command = \"{command}\", within = \"1s\""));
     assert_eq!(code, Some(3), "{said}");
     assert!(said.contains("possible deadlock: the readiness check of etcd1"), "{said}");

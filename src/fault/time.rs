@@ -22,9 +22,12 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 /// Parses a duration that may be zero. A day is 24 hours.
 ///
 /// # Errors
-/// Fails if the text is not a duration, or is negative or longer than a year.
+/// Fails if the text is not a duration, or is ambiguous like `1,500ms`, negative or longer than a year.
 pub fn pause(text: &str) -> Result<Duration, String> {
     let invalid = |reason: &str| format!("invalid duration {text:?}: {reason}");
+    if may_separate_thousands(text.trim()) {
+        return Err(invalid("the comma is ambiguous; remove it, or use a point for a fraction"));
+    }
     let span: Span = text.trim().parse().map_err(|_| invalid(&syntax_error(text.trim())))?;
     if span.is_negative() {
         return Err(invalid("it must not be negative"));
@@ -35,6 +38,22 @@ pub fn pause(text: &str) -> Result<Duration, String> {
     let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).map(SignedDuration::unsigned_abs);
     let duration = duration.ok().filter(|duration| *duration <= MAX_DURATION);
     duration.ok_or_else(|| format!("duration {text:?} is too long; the maximum is one year"))
+}
+
+/// Whether a comma, which the parser takes for a decimal point, could also separate thousands.
+fn may_separate_thousands(text: &str) -> bool {
+    let is_iso_or_clock = text.contains(['P', 'p', ':']);
+    if is_iso_or_clock {
+        return false;
+    }
+    for (position, _) in text.match_indices(',') {
+        let before = text[..position].bytes().rev().take_while(u8::is_ascii_digit).count();
+        let after = text[position + 1..].bytes().take_while(u8::is_ascii_digit).count();
+        if (1..=3).contains(&before) && after == 3 && !text[position - before..].starts_with('0') {
+            return true;
+        }
+    }
+    false
 }
 
 /// Formats a duration like `2.00 s`.
@@ -140,6 +159,13 @@ mod tests {
             ("PT1M", 60_000),
             (" 2 min ", 120_000),
             ("1w", 604_800_000),
+            ("1,5s", 1_500),
+            ("1,25s", 1_250),
+            ("0,500s", 500),
+            ("1000,500s", 1_000_500),
+            ("1s, 500ms", 1_500),
+            ("PT1,500S", 1_500),
+            ("00:00:10,500", 10_500),
         ] {
             assert_eq!(duration(text), Ok(Duration::from_millis(millis)), "{text}");
         }
@@ -151,6 +177,11 @@ mod tests {
             ("30", "the unit is missing; use e.g. 30s"),
             ("0.5", "the unit is missing"),
             ("1m30", "the unit is missing; use e.g. 1m30s"),
+            ("1,500ms", "ambiguous"),
+            (" 120,000 ms", "ambiguous"),
+            ("1m1,500s", "ambiguous"),
+            ("1,000,000us", "ambiguous"),
+            ("1,500", "ambiguous"),
             ("30S", "lower case"),
             ("-1s", "negative"),
             ("1mo", "use days"),
@@ -190,7 +221,7 @@ mod tests {
 
         #[test]
         fn any_text_gives_a_bounded_duration_or_a_one_line_error(
-            text in "([0-9]{1,20}|ms|mo|ago|[-.: \nsmhdwyPTµ]){0,6}"
+            text in "([0-9]{1,20}|ms|mo|ago|[-.,: \nsmhdwyPTµ]){0,6}"
         ) {
             match duration(&text) {
                 Ok(duration) => prop_assert!((Duration::from_millis(1)..=MAX_DURATION).contains(&duration)),

@@ -10,7 +10,7 @@ use super::context::{RunContext, add_commit_results};
 use crate::cleanup::cancel::CancelToken;
 use crate::error::all_of;
 use crate::fault::{Note, NoteKind, Partition};
-use crate::inject::{FaultEvidence, FaultHandle, FlapEvent, Injected, Packets, Transition};
+use crate::inject::{FaultEvidence, FaultHandle, FlapEvent, Injected, Packets, Transition, Verdict};
 use crate::linux::process::signals::Signals;
 use crate::linux::thread::lock;
 use crate::ops::{FaultSet, Planned, Prepared};
@@ -31,6 +31,8 @@ pub(crate) struct Faults<'a> {
 struct FaultList {
     active: FaultSet<FaultKey>,
     healed: Vec<Healed>,
+    /// The step whose fault needs no hit.
+    cut_short: Option<String>,
 }
 
 struct Healed {
@@ -207,11 +209,19 @@ impl<'a> Faults<'a> {
         self.heal(|_| true)
     }
 
+    /// Exempts the step's fault from needing a hit, because the run itself has ended it ahead of its time.
+    pub(crate) fn mark_cut_short(&self, step: &str) {
+        lock(&self.state).cut_short = Some(step.to_owned());
+    }
+
     /// One line for each problem that fails the run.
     pub(crate) fn failures(&self, require_hits: bool) -> Vec<String> {
         let mut lines = Vec::new();
-        for Healed { key, evidence } in &lock(&self.state).healed {
-            if evidence.verdict().fails(require_hits) {
+        let state = lock(&self.state);
+        for Healed { key, evidence } in &state.healed {
+            let verdict = evidence.verdict();
+            let is_exempt = verdict == Verdict::Untested && state.cut_short.as_ref() == Some(&key.step);
+            if verdict.fails(require_hits) && !is_exempt {
                 let problems = evidence.problems(&key.name);
                 lines.extend(problems.iter().map(|problem| format!("step {}: {problem}", key.step)));
             }

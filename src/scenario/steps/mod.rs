@@ -164,6 +164,7 @@ impl<'a> Steps<'a> {
             Ok(Hold::UndoneLater)
         } else if self.is_obsolete(step) {
             self.storm.add_miss(Miss::CommandExitedDuring);
+            self.runner.faults.mark_cut_short(&self.runner.step);
             self.runner.record.note("COMMAND has exited, so this fault ends early".into());
             Ok(Hold::CutShort)
         } else {

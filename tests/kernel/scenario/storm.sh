@@ -44,6 +44,25 @@ test_a_storm_fails_if_its_command_exits_during_the_only_fault() {
 }
 
 # tier: slow
+test_require_hits_spares_only_the_fault_that_the_commands_exit_cut_short() {
+  cat >client <<'END'
+await_fault() { until [ "$(grep -c '"event":"fault"' "$1/events.jsonl")" -ge "$2" ]; do sleep 0.05; done; }
+await_fault "$1" 1
+[ "$1" = idle ] || for n in 1 2; do ping -c 1 -W 0.1 10.0.0.$n; done
+until grep -q '"event":"healed"' "$1/events.jsonl"; do sleep 0.05; done
+await_fault "$1" $(($(grep -c '"event":"fault"' "$1/events.jsonl") + 1))
+END
+  two_faults() {
+    playdead storm --nodes nodes.toml --seed 1 --privileged --kinds dead-host --every 5s --require-hits --out "$1" -- \
+      sh client "$1"
+  }
+  ends 0 two_faults busy
+  says "COMMAND has exited, so this fault ends early" "matched no packets"
+  ends 3 two_faults idle
+  says "COMMAND has exited, so this fault ends early" "FAILED step"
+}
+
+# tier: slow
 test_a_storm_fails_if_its_only_fault_ended_early() {
   restart_nodes='until grep -q \"event\":\"fault\" o/events.jsonl; do sleep 0.05; done
     for ns in n1 n2; do ip netns delete $ns; ip netns add $ns; done

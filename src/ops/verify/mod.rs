@@ -1,5 +1,6 @@
 //! Verifies active faults: probes their peers, and compares the result with what the kind of fault promises.
 
+mod closed_udp;
 mod published;
 mod slow;
 
@@ -268,6 +269,7 @@ fn verify_fault(
                 .push(Look { from: from.label.clone(), report: probe_addresses(&from.ns, &targets, &probe_request)? });
         }
     }
+    closed_udp::leave_out(&definition, &mut report);
     if !report.looks.is_empty() {
         count_hits(surveyed, fault, definition.direction, &mut report)?;
         if let Some(delay) = delay {

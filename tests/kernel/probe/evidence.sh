@@ -69,3 +69,24 @@ test_without_a_ping_a_dead_host_and_a_hushed_process_are_inconclusive() {
   ends 3 without_raw_sockets run hush.toml --nodes nodes.toml --privileged
   says inconclusive
 }
+
+test_a_closed_udp_port_is_no_mismatch_of_a_fault_on_replies() {
+  for peer in 10.0.0.2:80 '[fd00::2]:80'; do
+    playdead dead-host "$peer" --direction from --netns n1
+    ends 0 playdead probe --netns n1 --timeout 500ms
+    says "dead-host: as expected" "UDP was not verified: $peer has no UDP server"
+    playdead heal --netns n1
+  done
+
+  playdead dead-host 10.0.0.2:80 --direction from --proto udp --netns n1
+  ends 1 playdead probe --netns n1 --timeout 500ms
+  says "inconclusive: UDP was not verified"
+
+  spawn 2 udp python3 -c '
+import socket
+server = socket.socket(type=socket.SOCK_DGRAM)
+server.bind(("", 80))
+while True:
+    server.sendto(*server.recvfrom(100))'
+  eventually playdead probe --netns n1 --timeout 500ms
+}

@@ -15,6 +15,7 @@ use super::capability::{self, Capabilities, Capability};
 use super::engines::EngineCall;
 use super::protocol::{Notice, Reply, Request};
 use crate::error::{Missing, Usage, is_of};
+use crate::id::ProcessId;
 use crate::linux::process::child::{kill_group, poll_until, spawn_for_life, wait};
 use crate::linux::thread::{lock, start};
 
@@ -142,6 +143,11 @@ impl Client {
         }
         let reply: Reply<Value> = serde_json::from_slice(&line).context(INVALID_REPLY)?;
         reply.into_result().map(Some)
+    }
+
+    /// The local process that runs the session or carries it, such as `ssh`.
+    pub(crate) fn pid(&self) -> ProcessId {
+        ProcessId::of_child(&self.child)
     }
 
     /// Whether the last request timed out or the session has ended.

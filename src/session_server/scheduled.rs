@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Error, Result, bail};
+use anyhow::{Context, Error, Result, bail, ensure};
 use serde_json::json;
 
 use super::channel::Channel;
@@ -14,6 +14,7 @@ use crate::linux::netlink::nft::Nft;
 use crate::linux::netns::NetNs;
 use crate::linux::timer::{self, Timer};
 use crate::ops;
+use crate::session::REPLY_TIMEOUT;
 use crate::session::protocol::{Committed, Hello, PROTOCOL, Part, PrepareReply, Request, nanos};
 
 /// How long a prepared part waits for its commit time.
@@ -56,8 +57,14 @@ pub(super) fn prepare_and_commit(
         let (plan, _) = plans.first().context("internal error: the prepare request produced no plan")?;
         let prepared =
             PrepareReply { rules: plan.rules.to_string(), fault: plan.fault.clone(), notes: Note::texts(&plan.notes) };
+        let prepared_at = timer::now()?;
         channel.reply(Ok(json!(prepared)))?;
-        wait_for_commit_time(channel)
+        let scheduled = wait_for_commit_time(channel)?;
+
+        // After a longer stall, the controller rolls the other hosts back.
+        let deadline = scheduled.max(prepared_at) + REPLY_TIMEOUT;
+        ensure!(timer::now()? < deadline, "the commit time passed more than {} s ago", REPLY_TIMEOUT.as_secs());
+        Ok(())
     })?;
     let at_ns = nanos(timer::now()?.saturating_sub(fault.last_commit.map_or(Duration::ZERO, |time| time.elapsed())));
     let notes = fault.notes();
@@ -75,7 +82,8 @@ pub(super) fn prepare_and_commit(
     Ok(committed)
 }
 
-fn wait_for_commit_time(channel: &mut Channel) -> Result<()> {
+/// Returns that time, by the monotonic clock.
+fn wait_for_commit_time(channel: &mut Channel) -> Result<Duration> {
     // Dropping `_stop` would stop the timer.
     let (timer, _stop) = Timer::new()?;
     loop {
@@ -84,7 +92,11 @@ fn wait_for_commit_time(channel: &mut Channel) -> Result<()> {
             .context("the controller sent no commit time")??;
         match serde_json::from_value(request.into()) {
             Ok(Request::Clock) => channel.reply(Ok(json!(nanos(timer::now()?))))?,
-            Ok(Request::Commit { at_ns }) => return timer.wait_until(Duration::from_nanos(at_ns)).map(drop),
+            Ok(Request::Commit { at_ns }) => {
+                let scheduled = Duration::from_nanos(at_ns);
+                timer.wait_until(scheduled)?;
+                return Ok(scheduled);
+            }
             _ => bail!("expected a commit time, got another request"),
         };
     }

@@ -49,11 +49,12 @@ impl RemoteFault {
         let planned_end = (!is_held).then(|| Instant::now() + delay + lease);
         let scheduled: Vec<_> = parts.iter().map(|part| part.schedule_commit(commit_ns)).collect();
 
-        let deadline = Instant::now() + delay + if is_held { REPLY_TIMEOUT } else { COMMIT_TIMEOUT } + 3 * slowest;
+        let replies_due = Instant::now() + delay + 3 * slowest;
         log::debug!("scheduled the commit on {} nodes in {} ms", parts.len(), delay.as_millis());
         let mut fault = Self { parts: Vec::new(), lease_ends, planned_end };
         let mut failure = None;
         for (mut part, scheduled) in parts.into_iter().zip(scheduled) {
+            let deadline = replies_due + if part.is_cut_off { COMMIT_TIMEOUT } else { REPLY_TIMEOUT };
             match scheduled.and_then(|()| part.await_commit(commit_ns, deadline)) {
                 Ok(()) => fault.parts.push(part),
                 Err(error) => {

@@ -3,15 +3,15 @@
 //! For a fault, every host first compiles and validates its part. Then all get the same commit time, each by its own
 //! clock. Every part has a lease, because the fault may cut the connection that would heal it.
 //!
-//! With only `--for`, the lease is the fault's duration. A host that does not confirm its commit then causes only a
-//! note, because a host that was cut off looks the same as one that has stalled. Other faults have a short lease that
-//! the controller renews, so they must not cut the connection and every host must confirm. If a stalled host commits
-//! after a rollback, its lease ends the fault.
+//! With only `--for`, the lease is the fault's duration. Other faults have a short lease that the controller renews, so
+//! they must not cut the connection. Every host must confirm its commit, unless the fault cuts its login (see `login`).
+//! A host that has stalled until the rollback no longer commits. Releases up to 0.5.0 do, and the lease ends that fault.
 
 mod call;
 mod fault;
 mod host;
 mod host_plan;
+mod login;
 mod naming;
 mod node_fault;
 mod validate;

@@ -15,6 +15,7 @@ use super::host::{Clock, Host};
 use crate::cluster::Node;
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Lifetime, Name};
+use crate::id::ProcessId;
 use crate::inject::{Cause, FaultEvidence, Packets, RemoteView};
 use crate::linux::process::signals::{WAKE, signal_own_process};
 use crate::linux::thread::{lock, start};
@@ -31,9 +32,11 @@ pub(super) struct RemotePart {
     pub(super) node: Node,
     pub(super) namespace: String,
     /// From the time when the fault was planned.
-    facts: NodeFacts,
+    pub(super) facts: NodeFacts,
     pub(super) plan: PrepareReply,
-    /// `None` if the node did not reply, usually because the fault has cut it off.
+    /// Whether the fault cuts the node's login. Never set for a held fault.
+    pub(super) is_cut_off: bool,
+    /// `None` if the node did not reply.
     pub(super) committed: Option<Committed>,
     /// How long after the scheduled time the node committed.
     pub(super) committed_ms: Option<f64>,
@@ -53,6 +56,7 @@ impl RemotePart {
             namespace: hello.namespace,
             facts,
             plan,
+            is_cut_off: false,
             committed: None,
             committed_ms: None,
             clock,
@@ -75,6 +79,10 @@ impl RemotePart {
         self.is_replaced.load(Ordering::Relaxed)
     }
 
+    pub(super) fn session_pid(&self) -> ProcessId {
+        lock(&self.session).pid()
+    }
+
     pub(super) fn is_unresponsive(&self) -> bool {
         lock(&self.session).is_unresponsive()
     }
@@ -84,10 +92,10 @@ impl RemotePart {
         lock(&self.session).send(&Request::Commit { at_ns: u64::try_from(commit_ns + self.clock.ahead_ns)? })
     }
 
-    /// A held fault needs a reply, or a test could start against a host that commits only later.
+    /// Requires a reply unless the node is cut off, or a test could start against a host that has not committed.
     pub(super) fn await_commit(&mut self, scheduled_ns: i128, deadline: Instant) -> Result<()> {
         self.committed = lock(&self.session).receive(deadline.saturating_duration_since(Instant::now()))?;
-        if self.committed.is_none() && self.is_held() {
+        if self.committed.is_none() && !self.is_cut_off {
             bail!("the host did not confirm the commit within {} s", REPLY_TIMEOUT.as_secs());
         }
         #[expect(clippy::cast_precision_loss, reason = "the difference is small")]

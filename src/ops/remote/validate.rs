@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 use super::fault::RemoteFault;
 use super::host::{Host, on_all};
 use super::host_plan::share_as_request;
+use super::login;
 use super::naming::{free_name, retry_while_taken};
 use super::node_fault::{HELD_LEASE, RemotePart};
 use crate::cluster::Node;
@@ -17,10 +18,7 @@ use crate::fault::{
     FaultRequest, LeftToOtherTargets, Lifetime, MacAddresses, Partition, PartitionRequest, PeerSpec, ResolvedRequest,
 };
 use crate::inject::{check_remote_lockout, partition_faults};
-use crate::session::protocol::{Part, PrepareReply, Request};
-
-/// Includes the time for name lookups.
-const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
+use crate::session::protocol::{Part, PrepareReply};
 
 /// Parts that have passed the safety checks of their hosts and of this one. Dropping the plan changes nothing.
 pub(crate) struct RemotePlan {
@@ -173,20 +171,24 @@ fn lease_for(lifetime: Lifetime) -> Result<Duration> {
 fn prepare_all(parts: Vec<(Host, Part)>, lifetime: Lifetime, lease: Duration) -> Result<Vec<RemotePart>> {
     let tasks =
         parts.into_iter().map(|(host, part)| (host.node.name.clone(), move || prepare(host, part, lifetime, lease)));
-    on_all(tasks)
+    let mut parts = on_all(tasks)?;
+    if lifetime != Lifetime::Held
+        && let Err(error) = login::mark_cut_off(&mut parts)
+    {
+        log::debug!("cannot list the connections of the logins: {error:#}");
+    }
+    Ok(parts)
 }
 
-fn prepare(mut host: Host, mut part: Part, lifetime: Lifetime, lease: Duration) -> Result<RemotePart> {
+fn prepare(host: Host, mut part: Part, lifetime: Lifetime, lease: Duration) -> Result<RemotePart> {
     let guards_caller = part.fault.as_ref().is_some_and(|request| !request.allow_lockout);
     if let Some(request) = &mut part.fault {
         request.lifetime = Lifetime::Lease(lease);
-        // The host's own guard protects the connection of `via`. Only a held fault needs that, for its renewals.
-        request.allow_lockout |= host.node.via().is_some() && lifetime != Lifetime::Held;
     }
-    let mut plan: PrepareReply = host.session.request(&Request::Prepare(Box::new(part)), PREPARE_TIMEOUT)?;
-    plan.fault.lifetime = lifetime;
+    let mut prepared = login::prepare(host, part, lifetime)?;
+    prepared.plan.fault.lifetime = lifetime;
     if guards_caller {
-        check_remote_lockout(&host.hello.facts(), &plan.fault)?;
+        check_remote_lockout(&prepared.facts, &prepared.plan.fault)?;
     }
-    Ok(RemotePart::new(host, plan))
+    Ok(prepared)
 }

@@ -123,6 +123,25 @@ def read_and_close(connection, replies):
         replies.append(connection.recv(100))
 
 
+def await_reset(connection):
+    connection.settimeout(60)
+    with contextlib.suppress(ConnectionResetError):
+        connection.recv(100)
+        raise AssertionError("the connection was not reset")
+
+
+def flood(connection):
+    with contextlib.suppress(OSError):
+        connection.sendall(bytes(16 << 20))
+
+
+def read_until_timeout(connection):
+    connection.settimeout(0.2)
+    with contextlib.suppress(TimeoutError):
+        while True:
+            assert connection.recv(1 << 20)
+
+
 def wait(seconds=0.5):
     """Long enough for a retransmission."""
     time.sleep(seconds)

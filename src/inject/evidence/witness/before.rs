@@ -9,17 +9,24 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use anyhow::Result;
+
+use super::client_watch::ClientWatch;
 use super::judge::{Flow, SocketTable};
-use super::read;
 use crate::fault::{HitCheck, Kind};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::{FaultPlan, FaultPlans};
+use crate::linux::netlink::sockets::Socket;
 
 /// The sockets of one namespace before its rules are committed. See [`AtStart`](super::judge::AtStart) for the fields.
 #[derive(Default)]
 pub(in crate::inject) struct BeforeCommit {
     pub(super) stale_senders: Option<HashSet<Flow>>,
     pub(super) written_before_wait: HashMap<Flow, u64>,
+    /// The clients that the fault may reset at any time, even before its first listing, because they retransmit.
+    pub(super) stuck_clients: Vec<Socket>,
+    /// Follows them, and those that are about to retransmit.
+    pub(super) clients: ClientWatch,
 }
 
 impl BeforeCommit {
@@ -58,15 +65,31 @@ impl BeforeCommit {
             return SocketTable::default();
         }
         let surroundings = Surroundings::of(plan);
-        let Ok(mut sockets) = read::sockets(&surroundings) else { return SocketTable::default() };
+        let Ok(mut sockets) = sockets(&surroundings) else { return SocketTable::default() };
         if plan.facts.translates && plan.fault.hit_check == HitCheck::Required {
             sockets.nated.add(surroundings.target.tracked().unwrap_or_default());
         }
         if can_reset(plan) {
             self.stale_senders = Some(sockets.stale_senders());
+            let waiting = sockets.unacknowledged_clients(&plan.fault);
+            self.stuck_clients = waiting.iter().copied().filter(|socket| socket.is_retransmitting).collect();
+            let inodes = waiting.iter().map(|socket| socket.inode);
+            if let Err(error) = self.clients.add(inodes, &[&surroundings.target]) {
+                log::debug!("cannot follow the stuck clients: {error:#}");
+            }
         }
         sockets
     }
+}
+
+/// The sockets of the target and its linked peers.
+pub(super) fn sockets(surroundings: &Surroundings) -> Result<SocketTable> {
+    let mut table = SocketTable::of(surroundings.target.tcp_sockets()?);
+    for peer in surroundings.linked_peers()? {
+        // Any namespace but the target may be disappearing.
+        table.add_linked(peer.tcp_sockets().unwrap_or_default());
+    }
+    Ok(table)
 }
 
 /// Whether the fault gets a verdict, and its rules can reset a connection.

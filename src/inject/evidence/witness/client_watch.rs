@@ -2,17 +2,19 @@
 //!
 //! This keeps the clients' namespaces alive until the heal: the kernel reports a destroyed socket only inside its namespace.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::judge::{AtStart, Flow, SocketTable};
-use crate::id::Inode;
+use super::judge::{AtStart, Flow, Sampled, SocketTable, has_run_dry};
+use crate::id::{Inode, ProcessId};
+use crate::linux::net::ended_socket::EndedSocket;
 use crate::linux::netlink::sockets::{DestroyedSockets, Ends, Socket};
 use crate::linux::netns::NetNs;
 use crate::linux::process::child::poll_until;
+use crate::linux::process::copies_from;
 use crate::linux::snapshot::Snapshot;
 use crate::linux::thread::lock;
 
@@ -26,7 +28,7 @@ pub(super) struct ClientWatch {
     /// The cookies of the clients' sockets.
     cookies: HashSet<u64>,
     destroyed: Mutex<HashMap<u64, Socket>>,
-    half_closed: Mutex<HashSet<Flow>>,
+    sampled: Mutex<Sampled>,
 }
 
 struct ClientNamespace {
@@ -36,14 +38,14 @@ struct ClientNamespace {
 }
 
 impl ClientWatch {
-    /// Each client is in one of the `candidates`.
-    pub(super) fn start(start: &AtStart, candidates: &[&Snapshot]) -> Result<Self> {
-        let mut watch = Self::default();
-        let mut missing: HashSet<Inode> = start.clients.values().copied().collect();
+    /// Starts to follow the sockets that it does not follow yet. Each is in one of the `candidates`.
+    pub(super) fn add(&mut self, inodes: impl Iterator<Item = Inode>, candidates: &[&Snapshot]) -> Result<()> {
+        let mut missing: HashSet<_> = inodes.collect();
         for candidate in candidates {
             // No client was found in a namespace that cannot be listed.
             let sockets = candidate.tcp_sockets().unwrap_or_default();
-            let clients: Vec<_> = sockets.iter().filter(|socket| missing.remove(&socket.inode)).collect();
+            let mut clients: Vec<_> = sockets.iter().filter(|socket| missing.remove(&socket.inode)).collect();
+            clients.retain(|socket| !self.cookies.contains(&socket.cookie));
             if clients.is_empty() {
                 continue;
             }
@@ -52,25 +54,54 @@ impl ClientWatch {
             let ports = clients.iter().map(|socket| socket.local.port()).collect();
             let subscription = DestroyedSockets::subscribe(&ns, &ports)?;
             let connections = clients.iter().map(|socket| socket.ends()).collect();
-            watch.namespaces.push(ClientNamespace { ns, connections, subscription });
-            watch.cookies.extend(clients.iter().map(|socket| socket.cookie));
+            self.namespaces.push(ClientNamespace { ns, connections, subscription });
+            self.cookies.extend(clients.iter().map(|socket| socket.cookie));
         }
-        Ok(watch)
+        Ok(())
     }
 
-    /// Returns the clients' sockets that are still open, and remembers those that are half closed.
-    pub(super) fn sample(&self) -> Result<Vec<Socket>> {
+    /// Returns the clients' sockets that are still open, and remembers what they show.
+    pub(super) fn sample(&self, start: &AtStart) -> Result<Vec<Socket>> {
         let mut sockets = Vec::new();
         for ClientNamespace { ns, connections, .. } in &self.namespaces {
             sockets.extend(Snapshot::of(ns).look_up(connections)?);
         }
-        lock(&self.half_closed).extend(SocketTable::of(&sockets).half_closed());
+
+        let mut sampled = lock(&self.sampled);
+        sampled.half_closed.extend(SocketTable::of(&sockets).half_closed());
+        for receiver in start.unfinished_receivers() {
+            if sockets.iter().any(|now| has_run_dry(&receiver, now)) {
+                sampled.run_dry.insert(Flow::sent_by(&receiver));
+            }
+        }
         Ok(sockets)
     }
 
-    /// The flows of the clients that a [`sample`](Self::sample) has found half closed.
-    pub(super) fn half_closed(&self) -> HashSet<Flow> {
-        lock(&self.half_closed).clone()
+    /// Remembers the clients that have received an error, which no longer shows once they close their sockets. `open` is
+    /// the result of [`sample`](Self::sample).
+    pub(super) fn sample_errors(&self, start: &AtStart, open: &[Socket]) {
+        let mut ended: HashMap<_, _> = start.clients.iter().map(|(flow, inode)| (*inode, *flow)).collect();
+        for socket in open {
+            ended.remove(&socket.inode);
+        }
+        let mut by_process = BTreeMap::<ProcessId, BTreeSet<Inode>>::new();
+        for inode in ended.keys() {
+            if let Some(process) = start.processes.get(inode) {
+                by_process.entry(process.pid).or_default().insert(*inode);
+            }
+        }
+
+        for (pid, inodes) in by_process {
+            for (inode, copy) in copies_from(vec![pid], &inodes) {
+                if EndedSocket::examine(&copy).is_some_and(|now| !now.has_error && !now.has_unread) {
+                    lock(&self.sampled).read_error.insert(ended[&inode]);
+                }
+            }
+        }
+    }
+
+    pub(super) fn sampled(&self) -> Sampled {
+        lock(&self.sampled).clone()
     }
 
     /// The last states of the destroyed sockets, by their cookies. Waits briefly for the `expected` ones.

@@ -29,8 +29,8 @@ use anyhow::Result;
 
 pub(in crate::inject) use self::before::BeforeCommit;
 pub(crate) use self::ended_clients::UnreadCloses;
+use self::judge::Observations;
 pub(in crate::inject) use self::judge::{Activity, Recording};
-use self::judge::{AtStart, Observations};
 pub(crate) use self::name::Witness;
 use self::read::ActiveSearch;
 use crate::inject::evidence::surroundings::Surroundings;
@@ -77,9 +77,8 @@ impl BeforeCommit {
         if !plan.has_rules() || !plan.fault.hit_check.is_judged() {
             return WitnessSearch::default();
         }
-        let Self { stale_senders, written_before_wait } = self;
-        let known = AtStart { activity, stale_senders, written_before_wait, ..AtStart::default() };
-        let started = read::start(plan, surroundings, known, commit_began).map_err(|error| describe_failure(&error));
+        let started =
+            read::start(plan, surroundings, self, activity, commit_began).map_err(|error| describe_failure(&error));
         WitnessSearch { started: Mutex::new(Some(started)), found: Mutex::default() }
     }
 }
@@ -101,10 +100,10 @@ impl WitnessSearch {
 
     /// Takes the evidence that would be gone if a client exits before the heal.
     pub(in crate::inject) fn watch(&self) {
-        if let Some(Ok(search)) = &*lock(&self.started)
-            && let Err(error) = search.clients.sample()
-        {
-            log::debug!("cannot list the clients' sockets: {error:#}");
+        let Some(Ok(ActiveSearch { start, clients, servers: None })) = &*lock(&self.started) else { return };
+        match clients.sample(start) {
+            Ok(open) => clients.sample_errors(start, &open),
+            Err(error) => log::debug!("cannot list the clients' sockets: {error:#}"),
         }
     }
 
@@ -121,6 +120,11 @@ impl WitnessSearch {
             read::add_tables(&mut recording, companion, &Nft::open(&companion.place.ns)?)?;
         }
 
+        if let Some(Ok(ActiveSearch { start, clients, .. })) = &*lock(&self.started)
+            && !start.unfinished_receivers().is_empty()
+        {
+            clients.sample(start)?;
+        }
         if let Some(Ok(ActiveSearch { servers: Some(servers), .. })) = &*lock(&self.started) {
             recording.listeners = servers.history()?;
             if !recording.closes.is_empty() {

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
+use super::before::{BeforeCommit, sockets};
 use super::client_watch::ClientWatch;
-use super::judge::{AtEnd, AtStart, BeforeHeal, Flow, Observations, Receivers, Recording, SocketTable};
+use super::judge::{Activity, AtEnd, AtStart, BeforeHeal, Flow, Observations, Receivers, Recording, SocketTable};
 use super::processes::find_processes;
 use super::server_watch::ServerWatch;
 use crate::fault::{HitCheck, Kind};
@@ -29,16 +30,6 @@ pub(super) struct ActiveSearch {
     pub(super) servers: Option<ServerWatch>,
 }
 
-/// The sockets of the target and its linked peers.
-pub(super) fn sockets(surroundings: &Surroundings) -> Result<SocketTable> {
-    let mut table = SocketTable::of(surroundings.target.tcp_sockets()?);
-    for peer in surroundings.linked_peers()? {
-        // Any namespace but the target may be disappearing.
-        table.add_linked(peer.tcp_sockets().unwrap_or_default());
-    }
-    Ok(table)
-}
-
 /// Adds the other ends of the peers' sockets, and returns the namespaces that it has searched. A test's client is usually in
 /// playdead's `own` namespace, which may NAT it. Searching the others takes milliseconds each, which is worth it only if
 /// hits are required.
@@ -51,6 +42,9 @@ fn add_clients<'a>(
     let fault = &plan.fault;
     if plan.facts.translates {
         table.nated.add(&conntrack::in_any_state(&plan.place.ns)?);
+    }
+    if table.has_nated(fault) {
+        table.add_nated_clients(fault, target.tracked()?);
     }
 
     let mut searched = Vec::new();
@@ -78,25 +72,49 @@ fn sockets_with_clients(plan: &FaultPlan, surroundings: &Surroundings) -> Result
     Ok(table)
 }
 
-/// `known` has the fields that were read before the commit.
+/// Adds the servers' ends of unfinished transfers, and returns the namespaces that it has searched.
+fn add_transfer_ends(start: &mut AtStart, target: &Snapshot) -> Result<Vec<Snapshot<'static>>> {
+    let missing = start.missing_transfer_ends();
+    let mut by_host = BTreeMap::<_, Vec<_>>::new();
+    for flow in &missing {
+        by_host.entry(flow.source.ip()).or_default().push((flow.source, flow.destination));
+    }
+
+    let wanted = by_host.into_iter().map(|(host, ends)| WantedPeer::new(host.into(), ends)).collect();
+    let mut searched = Vec::new();
+    for located in target.locate(wanted)? {
+        start.add_transfer_ends(&missing, located.snapshot.tcp_sockets().unwrap_or_default());
+        searched.push(located.snapshot);
+    }
+    Ok(searched)
+}
+
 pub(super) fn start(
     plan: &FaultPlan,
     surroundings: &Surroundings,
-    known: AtStart,
+    before: BeforeCommit,
+    activity: Activity,
     commit_began: Instant,
 ) -> Result<ActiveSearch> {
     let fault = &plan.fault;
     let target = &surroundings.target;
     let own = NetNs::current()?;
     let mut sockets = sockets(surroundings)?;
-    let searched = add_clients(&mut sockets, plan, target, &own)?;
+    let BeforeCommit { stale_senders, written_before_wait, stuck_clients, mut clients } = before;
+    let ended_before_listing = sockets.add_ended(&stuck_clients);
+    let mut searched = add_clients(&mut sockets, plan, target, &own)?;
 
     let mut start = AtStart {
         is_behind_nat: plan.facts.translates,
         sockets,
         listing_delay: commit_began.elapsed(),
         addresses: target.ips()?.into_iter().collect(),
-        ..known
+        activity,
+        stale_senders,
+        written_before_wait,
+        ended_before_listing,
+        commit_began: Some(commit_began),
+        ..AtStart::default()
     };
     for peer in surroundings.linked_peers()? {
         start.linked_addresses.extend(peer.ips().unwrap_or_default());
@@ -110,18 +128,23 @@ pub(super) fn start(
         && let Some(program) = &plan.program
     {
         let inodes = program.socket_inodes()?;
-        start.clients.retain(|_, inode| inodes.contains(inode));
+        start.clients.retain(|flow, inode| inodes.contains(inode) || start.ended_before_listing.contains(flow));
     }
 
-    let mut clients = ClientWatch::default();
     let mut servers = None;
     if fault.kind == Kind::Hush {
         servers = Some(ServerWatch::start(fault, target, &start)?);
     } else {
+        if fault.hit_check == HitCheck::Required
+            && matches!(fault.kind, Kind::DeadHost | Kind::Unreachable(_) | Kind::Lossy(_))
+        {
+            searched.extend(add_transfer_ends(&mut start, target)?);
+        }
         let mut candidates = vec![target];
         candidates.extend(surroundings.linked_peers()?);
         candidates.extend(&searched);
-        clients = ClientWatch::start(&start, &candidates)?;
+        let receivers = start.unfinished_receivers().into_iter().map(|socket| socket.inode);
+        clients.add(start.clients.values().copied().chain(receivers), &candidates)?;
     }
 
     if fault.hit_check == HitCheck::Required {
@@ -148,11 +171,11 @@ pub(super) fn end(plan: &FaultPlan, search: &ActiveSearch, recording: &Recording
     let surroundings = Surroundings::of(plan);
     let mut sockets = sockets_with_clients(plan, &surroundings)?;
     // The peers' ends may be gone, and then no longer lead to the clients.
-    sockets.add_linked(&search.clients.sample()?);
+    sockets.add_linked(&search.clients.sample(start)?);
     let has_multicast = recording.new_flows.keys().any(|flow| flow.destination.ip().is_multicast());
     let groups = if has_multicast { surroundings.target.multicast_groups()? } else { BTreeSet::new() };
 
-    let mut end = AtEnd { sockets, groups, half_closed: search.clients.half_closed(), ..AtEnd::default() };
+    let mut end = AtEnd { sockets, groups, sampled: search.clients.sampled(), ..AtEnd::default() };
     if !recording.outgoing.is_empty() {
         let ports: HashSet<_> = recording.outgoing.iter().map(|flow| flow.destination.port()).collect();
         let is_wanted = |listener: &Served| ports.contains(&listener.at.port());
@@ -196,7 +219,7 @@ fn add_element(recording: &mut Recording, event: Recorded, key: &[u8], added: In
     match event {
         Recorded::NewFlow => add_earliest(&mut recording.new_flows, key, added),
         Recorded::Outgoing => recording.outgoing.extend(parse_flow(key)),
-        Recorded::Data => recording.data.extend(parse_flow(key)),
+        Recorded::Data => add_earliest(&mut recording.data, key, added),
         Recorded::Close => add_earliest(&mut recording.closes, key, added),
         Recorded::BareAck => recording.bare_acks.extend(parse_flow(key)),
         Recorded::NeighbourRequest => recording.neighbour_requests.extend(read_address(key)),

@@ -79,6 +79,7 @@ pub(super) fn socket(message: &[u8]) -> Option<Socket> {
         timer: header.timer.as_ref().and_then(timer),
         keyed: has_keys(attributes),
         sent_window: unscaled(number(SENT_WINDOW), byte(WINDOW_SHIFTS) >> 4),
+        is_window_full: u32_at(info, SENT_WINDOW).map(|window| window == 0),
         heard_window: unscaled(number(RECEIVED_WINDOW), byte(WINDOW_SHIFTS) & 0xf),
         written: bytes_written(info, unsent).unwrap_or(0),
         acknowledged: bytes_acknowledged(info).unwrap_or(0),

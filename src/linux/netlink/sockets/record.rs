@@ -42,6 +42,8 @@ pub struct Socket {
     pub keyed: bool,
     /// The unscaled window field of the segments that this end sends. 0 before Linux 6.2.
     pub sent_window: u16,
+    /// Whether this end has announced that it has no room for more data. `None` before Linux 6.2.
+    pub is_window_full: Option<bool>,
     /// The unscaled window field of the last segment from the other end. 0 before Linux 5.4.
     pub heard_window: u16,
     /// Bytes that the process has written.
@@ -117,6 +119,7 @@ impl Socket {
             timer: None,
             keyed: false,
             sent_window: 0,
+            is_window_full: None,
             heard_window: 0,
             written: 0,
             acknowledged: 0,

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +16,8 @@ use crate::id::Inode;
 use crate::linux::net::ended_socket::EndedSocket;
 use crate::linux::netlink::sockets::{Socket, TcpState};
 
-/// Reading a reset leaves no trace in a closed socket. A program that closes it this soon after the start of the fault was
-/// waiting on it.
+/// Reading a reset leaves no trace in a closed socket. A program that closes it this soon after the reset was waiting
+/// on it.
 const MAX_REACTION_MS: u32 = 250;
 
 /// A process that still holds connections which the fault has ended.
@@ -48,6 +49,14 @@ pub(super) fn has_noticed_before_close(fault: &Fault, at_start: &Socket, last: &
         return last.unread == 0;
     }
     last.ms_since_received.saturating_sub(at_start.ms_since_received) <= MAX_REACTION_MS
+}
+
+/// Whether a program closed its socket in reaction to a reset, which came this long after the start of the fault.
+pub(super) fn has_reacted_to_reset(at_start: &Socket, last: &Socket, reset_after: Duration) -> bool {
+    // A close before the reset has queued a FIN, which counts as a written byte.
+    let was_open_at_reset = last.state == TcpState::Closed && last.written == at_start.written;
+    let closed_after_ms = last.ms_since_received.saturating_sub(at_start.ms_since_received);
+    was_open_at_reset && u128::from(closed_after_ms.saturating_sub(MAX_REACTION_MS)) <= reset_after.as_millis()
 }
 
 /// Whether the fault sends the clients a FIN or an RST when it begins.

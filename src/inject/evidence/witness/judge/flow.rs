@@ -13,7 +13,7 @@ pub(crate) struct Flow {
 
 impl Flow {
     /// A packet does not have the zone of a link-local address.
-    pub(super) fn sent_by(socket: &Socket) -> Self {
+    pub(crate) fn sent_by(socket: &Socket) -> Self {
         let without_zone = |end: SocketAddr| SocketAddr::new(end.ip(), end.port());
         Self { source: without_zone(socket.local), destination: without_zone(socket.remote) }
     }

@@ -35,6 +35,10 @@ pub(crate) struct AtStart {
     /// The written bytes of the sockets that lacked an ACK when the commit began to wait for ACKs.
     pub(crate) written_before_wait: HashMap<Flow, u64>,
     pub(crate) sockets: SocketTable,
+    /// The clients that were retransmitting before the commit, and whose connections had ended by the first listing.
+    /// [`sockets`](Self::sockets) has their earlier state.
+    pub(crate) ended_before_listing: HashSet<Flow>,
+    pub(crate) commit_began: Option<Instant>,
     /// From the start of the commit until the sockets were listed. On a busy machine, that can outlast an ACK's delay.
     pub(crate) listing_delay: Duration,
     /// The open connections of programs to the peers, from the program's end.
@@ -62,7 +66,7 @@ impl AtStart {
 pub(crate) struct Recording {
     pub(crate) new_flows: BTreeMap<Flow, Instant>,
     pub(crate) outgoing: BTreeSet<Flow>,
-    pub(crate) data: BTreeSet<Flow>,
+    pub(crate) data: BTreeMap<Flow, Instant>,
     pub(crate) closes: BTreeMap<Flow, Instant>,
     pub(crate) bare_acks: BTreeSet<Flow>,
     pub(crate) neighbour_requests: BTreeSet<IpAddr>,
@@ -75,12 +79,22 @@ pub(crate) struct Recording {
 
 impl Recording {
     pub(super) fn flows(&self) -> impl Iterator<Item = Flow> {
-        self.new_flows.keys().chain(&self.data).chain(self.closes.keys()).chain(&self.bare_acks).copied()
+        self.new_flows.keys().chain(self.data.keys()).chain(self.closes.keys()).chain(&self.bare_acks).copied()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.flows().next().is_none() && self.outgoing.is_empty() && self.neighbour_requests.is_empty()
     }
+}
+
+/// What the samples have shown at any time during the fault, by the flow that each socket sends.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Sampled {
+    pub(crate) half_closed: HashSet<Flow>,
+    /// The clients whose programs have received the error of an ended connection.
+    pub(crate) read_error: HashSet<Flow>,
+    /// See [`has_run_dry`](super::has_run_dry).
+    pub(crate) run_dry: HashSet<Flow>,
 }
 
 /// The state when the fault is judged.
@@ -93,8 +107,7 @@ pub(crate) struct AtEnd {
     pub(crate) processes: SocketProcesses,
     /// Only if a failed process has begun a flow.
     pub(crate) receivers: Receivers,
-    /// The clients that were seen half closed at any time during the fault.
-    pub(crate) half_closed: HashSet<Flow>,
+    pub(crate) sampled: Sampled,
     /// The last state of the clients' sockets that no longer exist, by their cookies.
     pub(crate) destroyed: HashMap<u64, Socket>,
 }

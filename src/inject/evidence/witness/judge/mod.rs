@@ -8,6 +8,7 @@
 //! - It shut down its sending side and waited for the answer, until the heal or for about half a second.
 //! - Its connection timed out because its keepalives got no answer.
 //! - It noticed that the fault had ended its connection (see `closes`).
+//! - Its transfer did not continue after the receiver had caught up (see `transfers`).
 //! - It listens where the failed process tried to connect, in the target or in playdead's own namespace.
 //!
 //! These are not hits:
@@ -33,22 +34,24 @@ mod process;
 mod sockets;
 #[cfg(test)]
 mod tests;
+mod transfers;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use self::closes::has_noticed_before_close;
 pub(super) use self::closes::{EndedClient, has_read_eof};
+use self::closes::{has_noticed_before_close, has_reacted_to_reset};
 pub(super) use self::finished::BeforeHeal;
 pub(super) use self::flow::Flow;
 pub(in crate::inject) use self::input::{Activity, Recording};
-pub(super) use self::input::{AtEnd, AtStart, Receivers};
+pub(super) use self::input::{AtEnd, AtStart, Receivers, Sampled};
 use self::listeners::ServerState;
 pub(super) use self::listeners::{ListenerHistory, Listeners};
 pub(super) use self::process::{SocketProcess, SocketProcesses};
 use self::sockets::Phase;
 pub(super) use self::sockets::SocketTable;
+pub(super) use self::transfers::has_run_dry;
 use super::name::Witness;
 use crate::fault::{Connections, Fault, HitCheck, Kind, Ports};
 use crate::id::Inode;
@@ -80,6 +83,10 @@ impl Observations<'_> {
                 inodes.extend(self.inode(flow.reversed()));
             }
         }
+        for flow in self.stopped_transfers() {
+            inodes.extend(self.inode(flow));
+            inodes.extend(self.inode(flow.reversed()));
+        }
         inodes.extend(self.recording.outgoing.iter().filter_map(|flow| self.receiver(*flow)));
         inodes
     }
@@ -97,6 +104,10 @@ impl Observations<'_> {
         for flow in self.active_flows().into_iter().filter(|flow| self.can_be_hit(*flow)) {
             witnesses.insert(self.witness(self.towards_peer(flow)));
         }
+        // A sender may close its socket long before its data is delivered.
+        for flow in self.stopped_transfers().into_iter().filter(|flow| !self.is_server_to_itself(*flow)) {
+            witnesses.insert(self.witness(self.towards_peer(flow)));
+        }
         for flow in &self.recording.outgoing {
             if let Some(inode) = self.receiver(*flow) {
                 let process = self.end.processes.get(&inode);
@@ -108,8 +119,11 @@ impl Observations<'_> {
         let mut ended_clients = BTreeMap::new();
         for flow in self.ended_clients().into_iter().filter(|flow| self.can_be_hit(*flow)) {
             let Some(socket) = self.start.sockets.get(flow) else { continue };
-            if let Some(last) = self.after_close(socket) {
-                if has_noticed_before_close(self.fault, socket, last) {
+            if self.end.sampled.read_error.contains(&flow) {
+                witnesses.insert(self.witness(flow));
+            } else if let Some(last) = self.after_close(socket) {
+                let has_reacted = self.time_to_reset(flow).is_some_and(|time| has_reacted_to_reset(socket, last, time));
+                if has_reacted || has_noticed_before_close(self.fault, socket, last) {
                     witnesses.insert(self.witness(flow));
                 }
             } else if let Some(process) = self.end.processes.get(&socket.inode) {
@@ -129,7 +143,7 @@ impl Observations<'_> {
     fn active_flows(&self) -> Vec<Flow> {
         let recording = self.recording;
         let mut flows: Vec<_> = self.relevant_new_flows().collect();
-        flows.extend(recording.data.iter().filter(|flow| self.is_new_data(**flow)));
+        flows.extend(recording.data.keys().filter(|flow| self.is_new_data(**flow)));
         flows.extend(recording.bare_acks.iter().filter(|flow| self.has_carried_data(**flow)));
         for (flow, time) in &recording.closes {
             if self.is_awaited_close(*flow, *time) {
@@ -149,8 +163,38 @@ impl Observations<'_> {
         if self.fault.kind == Kind::Hush {
             return Vec::new();
         }
-        let can_read = |flow: &Flow| matches!(self.end.sockets.phase(*flow), Some(Phase::Open | Phase::SentFin));
-        self.start.clients.keys().copied().filter(|flow| !can_read(flow)).collect()
+        let mut ended = Vec::new();
+        for &flow in self.start.clients.keys() {
+            let can_read = matches!(self.end.sockets.phase(flow), Some(Phase::Open | Phase::SentFin));
+            let ended_by_itself = self.start.ended_before_listing.contains(&flow) && self.time_to_reset(flow).is_none();
+            if !can_read && !ended_by_itself {
+                ended.push(flow);
+            }
+        }
+        ended
+    }
+
+    /// From the start of the fault until its rules answered a client's data with a reset, if they have.
+    fn time_to_reset(&self, client: Flow) -> Option<Duration> {
+        if !matches!(self.fault.kind, Kind::DeadProcess(_) | Kind::Rebooted) || !self.fault.direction.to() {
+            return None;
+        }
+        let (_, time) = self.recording.data.iter().find(|(flow, _)| self.at_sender(**flow) == client)?;
+        Some(time.saturating_duration_since(self.start.commit_began?))
+    }
+
+    /// The flows of the receivers that have waited in vain for the rest of a transfer. `hush` stops none.
+    fn stopped_transfers(&self) -> Vec<Flow> {
+        if self.fault.kind == Kind::Hush {
+            return Vec::new();
+        }
+        let mut stopped = Vec::from_iter(self.end.sampled.run_dry.iter().copied());
+        for receiver in self.start.unfinished_receivers() {
+            if self.after_close(&receiver).is_some_and(|last| has_run_dry(&receiver, last)) {
+                stopped.push(Flow::sent_by(&receiver));
+            }
+        }
+        stopped
     }
 
     /// The last known state of a client's socket. `None` unless its program has closed it.
@@ -284,7 +328,7 @@ impl Observations<'_> {
             return true;
         }
         // With data both ways, a request or its reply was lost, even if the other one is a repetition.
-        let is_exchange = self.recording.data.contains(&flow.reversed()) && !self.was_stuck(flow.reversed());
+        let is_exchange = self.recording.data.contains_key(&flow.reversed()) && !self.was_stuck(flow.reversed());
         !self.was_stuck(flow) && (is_exchange || !self.may_have_lost_ack(flow))
     }
 
@@ -311,7 +355,7 @@ impl Observations<'_> {
         let is_repeated = self.start.sockets.phase(flow) == Some(Phase::SentFin);
         let client = self.towards_peer(flow);
         !is_repeated
-            && (self.end.half_closed.contains(&self.at_sender(client))
+            && (self.end.sampled.half_closed.contains(&self.at_sender(client))
                 || self.end.sockets.phase(client) == Some(Phase::SentFin))
     }
 

@@ -8,6 +8,7 @@ use super::flow::Flow;
 use super::nat::NatedFlows;
 use crate::fault::{Connections, Fault, Proto};
 use crate::id::Inode;
+use crate::linux::netlink::conntrack::TrackedConnection;
 use crate::linux::netlink::sockets::{Ends, Socket, TcpState};
 
 /// Linux delays an ACK by 40 ms on a fast link, plus a tick of its clock.
@@ -43,13 +44,15 @@ pub(crate) struct SocketTable {
     by_flow: HashMap<Flow, Socket>,
     /// Lets any form of a NATed flow find its socket.
     pub(crate) nated: NatedFlows,
+    /// The clients' flows that the target NATs to the peers. The target may have neither end's socket.
+    nated_clients: HashSet<Flow>,
 }
 
 impl SocketTable {
     /// The sockets of the target.
     pub(crate) fn of(sockets: &[Socket]) -> Self {
         let by_flow = sockets.iter().map(|socket| (Flow::sent_by(socket), *socket)).collect();
-        Self { by_flow, nated: NatedFlows::default() }
+        Self { by_flow, ..Self::default() }
     }
 
     /// Adds the sockets of another namespace, which has its own loopback addresses.
@@ -63,9 +66,42 @@ impl SocketTable {
 
     /// Like [`add_linked`](Self::add_linked), but only for the connections that the table already has.
     pub(crate) fn add_other_ends(&mut self, sockets: &[Socket]) {
-        let is_other_end = |socket: &&Socket| self.get(Flow::sent_by(socket).reversed()).is_some();
-        let other_ends: Vec<_> = sockets.iter().filter(is_other_end).collect();
-        self.add_linked(other_ends);
+        for socket in sockets {
+            let flow = Flow::sent_by(socket);
+            if self.get(flow.reversed()).is_some() || self.nated_clients.contains(&flow) {
+                self.add_linked([socket]);
+            }
+        }
+    }
+
+    /// Adds the sockets of an earlier listing that this one lacks, and returns their flows.
+    pub(crate) fn add_ended(&mut self, earlier: &[Socket]) -> HashSet<Flow> {
+        let mut ended = HashSet::new();
+        for socket in earlier {
+            let flow = Flow::sent_by(socket);
+            if self.get(flow).is_none() {
+                self.by_flow.insert(flow, *socket);
+                ended.insert(flow);
+            }
+        }
+        ended
+    }
+
+    /// Whether any of the fault's connections is NATed.
+    pub(crate) fn has_nated(&self, fault: &Fault) -> bool {
+        self.nated.flows().any(|flow| fault.is_about(flow.source, flow.destination))
+    }
+
+    /// Adds the clients among the target's `established` connections, so that their sockets are searched for.
+    pub(crate) fn add_nated_clients(&mut self, fault: &Fault, established: &[TrackedConnection]) {
+        for &TrackedConnection { from, to, server, client } in established {
+            let is_nated = (from, to) != (client, server);
+            let is_to_peer = fault.is_between(to, from) || fault.is_between(server, from);
+            let may_be_server = from.ip() == server.ip();
+            if is_nated && is_to_peer && !may_be_server && !fault.is_health_check(from) {
+                self.nated_clients.insert(Flow { source: from, destination: to });
+            }
+        }
     }
 
     /// The socket that sends the flow.
@@ -95,9 +131,13 @@ impl SocketTable {
             let Flow { source: peer, destination: client } = *flow;
             let is_in_use = Phase::of(socket) != Phase::Closed && !fault.is_health_check(client);
             let is_affected = fault.is_between(peer, client) || (fault.is_share() && fault.is_between(client, peer));
-            if is_in_use && is_affected && self.get(flow.reversed()).is_none() {
+            let is_nated = self.nated_clients.contains(&self.nated.at_sender(flow.reversed()));
+            if is_in_use && is_affected && !is_nated && self.get(flow.reversed()).is_none() {
                 missing.entry(client.ip()).or_default().push((client, peer));
             }
+        }
+        for flow in self.nated_clients.iter().filter(|flow| self.get(**flow).is_none()) {
+            missing.entry(flow.source.ip()).or_default().push((flow.source, flow.destination));
         }
         missing
     }
@@ -116,6 +156,12 @@ impl SocketTable {
             }
         }
         clients
+    }
+
+    /// The clients that wait for an ACK.
+    pub(crate) fn unacknowledged_clients(&self, fault: &Fault) -> Vec<Socket> {
+        let clients = self.clients(fault).into_keys().map(|flow| self.by_flow[&flow]);
+        clients.filter(|socket| socket.unsent > 0).collect()
     }
 
     /// The flows of the sockets that may send without any action of a program.
@@ -163,7 +209,7 @@ impl SocketTable {
     /// ACK, the sender would repeat its old data, which looks like new data.
     pub(crate) fn time_until_acknowledged(&self, fault: &Fault) -> Duration {
         // The sockets of a NATed connection may not be visible.
-        if self.nated.flows().any(|flow| fault.is_about(flow.source, flow.destination)) {
+        if self.has_nated(fault) {
             return ACK_DELAY;
         }
         let mut longest = Duration::ZERO;

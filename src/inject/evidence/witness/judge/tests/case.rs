@@ -9,7 +9,8 @@ use crate::fault::{Direction, Fault, HitCheck, Kind, Lifetime, ResolvedPeer, par
 use crate::id::{Inode, ProcessId};
 use crate::inject::block_inbound;
 use crate::inject::evidence::witness::judge::{
-    AtEnd, AtStart, BeforeHeal, Flow, Listeners, Observations, Recording, SocketProcess, SocketProcesses, SocketTable,
+    AtEnd, AtStart, BeforeHeal, Flow, Listeners, Observations, Recording, Sampled, SocketProcess, SocketProcesses,
+    SocketTable,
 };
 use crate::linux::netlink::conntrack::TrackedConnection;
 use crate::linux::netlink::sockets::{Protocol, Served, Socket, TcpState};
@@ -89,7 +90,7 @@ pub(super) struct Case {
     still_held: HashSet<Inode>,
     tracked: Vec<TrackedConnection>,
     destroyed: Vec<Socket>,
-    half_closed: HashSet<Flow>,
+    pub(super) sampled: Sampled,
     /// Each with the seconds of the fault in which it exists.
     listeners: Vec<(Served, Range<u64>)>,
     began: Instant,
@@ -110,7 +111,7 @@ impl Case {
             still_held: HashSet::new(),
             tracked: Vec::new(),
             destroyed: Vec::new(),
-            half_closed: HashSet::new(),
+            sampled: Sampled::default(),
             listeners: Vec::new(),
             began: Instant::now(),
             second: LAST_SECOND - 1,
@@ -161,7 +162,7 @@ impl Case {
     }
 
     pub(super) fn seen_half_closed(self, text: &str) -> Self {
-        self.with(|case| case.half_closed.extend([flow(text)]))
+        self.with(|case| case.sampled.half_closed.extend([flow(text)]))
     }
 
     /// The target has DNAT from `published` to the server, which the client has connected to.
@@ -209,7 +210,7 @@ impl Case {
     }
 
     pub(super) fn data(self, text: &str) -> Self {
-        self.with(|case| case.recording.data.extend([flow(text)]))
+        self.with(|case| case.recording.data.extend([(flow(text), case.time_at(case.second))]))
     }
 
     pub(super) fn close(self, text: &str) -> Self {
@@ -227,6 +228,7 @@ impl Case {
     /// Completes the start as the search for witnesses does, and returns the end without its processes.
     fn read(&mut self) -> AtEnd {
         self.sample_listeners();
+        self.start.commit_began = Some(self.began);
         let Self { fault, start, before, tracked, listeners, .. } = self;
         start.sockets = SocketTable::of(before);
         start.sockets.nated.add(tracked);
@@ -240,7 +242,7 @@ impl Case {
             sockets: SocketTable::of(&self.after),
             groups: self.groups.clone(),
             destroyed,
-            half_closed: self.half_closed.clone(),
+            sampled: self.sampled.clone(),
             ..AtEnd::default()
         }
     }

@@ -4,6 +4,7 @@ mod case;
 mod closes;
 mod hush;
 mod sockets;
+mod waiting;
 
 use std::time::Duration;
 

@@ -65,15 +65,19 @@ pub(super) struct Client {
     is_supervised: bool,
     /// Whether drill restarts the service because a round of `--etcd` is in its grace period.
     pub(super) may_exit: bool,
-    /// Whether the round without a fault is still going on, in which the service may start from the beginning.
-    pub(super) is_starting: bool,
-    /// The log's judge before any exit has decided it.
-    initial_judge: Option<Judge>,
+    /// `None` after the round without a fault of `--etcd`.
+    pub(super) startup: Option<Startup>,
     next_sample: Instant,
     /// Whether to sample as often as possible, to measure the short connections of a command.
     pub(super) samples_densely: bool,
     /// The last line of the process that ended last.
     last_line: Option<String>,
+}
+
+/// What the service needs to start over.
+pub(super) struct Startup {
+    /// The log's judge before any exit has decided it.
+    judge: Option<Judge>,
 }
 
 impl Client {
@@ -118,8 +122,7 @@ impl Client {
             next_start: Some(start),
             is_supervised: drill.etcd.is_none() || drill.limits.allows_restart,
             may_exit: false,
-            is_starting: true,
-            initial_judge: judge,
+            startup: Some(Startup { judge }),
             next_sample: start,
             samples_densely: false,
             last_line: None,
@@ -175,7 +178,7 @@ impl Client {
     /// Does whatever is due. No run or request starts between calls.
     pub(super) fn poll(&mut self) -> Result<()> {
         self.poll_process()?;
-        if self.is_starting && self.command.as_ref().is_some_and(|command| self.launcher.take_conflict(command)) {
+        if self.startup.is_some() && self.command.as_ref().is_some_and(|command| self.launcher.take_conflict(command)) {
             self.start_over()?;
         }
         if let Some(requests) = &mut self.requests {
@@ -337,7 +340,7 @@ impl Client {
     /// Forgets the first run of the service, and starts another.
     pub(super) fn start_over(&mut self) -> Result<()> {
         self.stop()?;
-        self.log().judge = self.initial_judge;
+        self.log().judge = self.startup.as_ref().and_then(|startup| startup.judge);
         self.start_again();
         Ok(())
     }

@@ -76,7 +76,7 @@ impl State<'_> {
             execution.client.start_over()?;
             report = self.observe(&mut execution).or(report);
         }
-        execution.client.is_starting = false;
+        execution.client.startup = None;
 
         let trace = execution.client.log().trace.clone();
         execution.record(&trace);

@@ -29,25 +29,27 @@ pub(super) fn discard_separate_clusters(views: &mut [View], nodes: &[Node]) {
 /// The cluster that has most of the nodes keeps its answers.
 fn find_conflict(view: &View, all: &[View], check: &Check) -> Option<String> {
     let others: Vec<_> = all.iter().filter(|other| other.node != view.node).collect();
-    if let Some(twin) = others.iter().find(|other| other.answer.id == view.answer.id) {
-        return Some(same_id_reason(&twin.node));
+    if let Some(same_id) = others.iter().find(|other| other.answer.id == view.answer.id) {
+        return Some(same_id_reason(&same_id.node));
     }
 
-    let stranger = others.iter().find(|other| {
+    let other_cluster = others.iter().find(|other| {
         have_different_ids(&view.answer, &other.answer)
             || (*check == Check::Etcd && have_separate_leaders(&view.answer, &other.answer))
     })?;
     let nodes: BTreeSet<_> = all.iter().map(|other| &other.node).collect();
-    let fellows: BTreeSet<_> =
+    let same_cluster: BTreeSet<_> =
         all.iter().filter(|other| includes(&view.answer, &other.answer)).map(|other| &other.node).collect();
-    if 2 * fellows.len() > nodes.len() {
+    if 2 * same_cluster.len() > nodes.len() {
         return None;
     }
-    Some(format!("the member is not in the same cluster as node {}", stranger.node))
+    Some(format!("the member is not in the same cluster as node {}", other_cluster.node))
 }
 
 pub(super) fn same_id_reason(other: &str) -> String {
-    format!("node {other} reports the same member id; each has formed its own cluster, or client-port is wrong")
+    format!(
+        "node {other} reports the same member id; either both run etcd's default configuration, or client-port is wrong"
+    )
 }
 
 fn have_different_ids(one: &Answer, other: &Answer) -> bool {

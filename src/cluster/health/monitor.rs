@@ -294,7 +294,9 @@ impl Round<'_> {
                 Err(error) => log::debug!("checking node {} from outside: {error:#}", node.name),
             }
         }
-        let responds = Vitals::of(&self.observe_from_outside(node)?).responds == Some(true);
+        // Silence is the only evidence from outside, so a brief one is not enough.
+        let patient = Round { members: Vec::new(), timeout: self.timeout.max(HEALTH_TIMEOUT), ..*self };
+        let responds = Vitals::of(&patient.observe_from_outside(node)?).responds == Some(true);
         Ok(Vitals { responds: Some(responds), listeners: None })
     }
 

@@ -46,8 +46,11 @@ impl Baseline {
 
     pub(in crate::scenario) fn mark_started(&mut self, nodes: &[String], cluster: &Cluster) {
         for name in nodes {
-            self.intended.remove(name);
-            self.isolated.clear();
+            let was_intended = self.intended.remove(name);
+            // Its absence may be why the others have had no quorum.
+            if was_intended || self.down.contains_key(name) {
+                self.isolated.clear();
+            }
             // A check command cannot show that a member runs without a quorum.
             if cluster.node(name).is_ok_and(|node| node.client_port.is_none()) {
                 self.down.remove(name);
@@ -95,6 +98,12 @@ impl Baseline {
     fn unexpectedly_down(&self, names: &[String]) -> Vec<String> {
         names.iter().filter(|name| self.down.contains_key(*name) && !self.intended.contains(*name)).cloned().collect()
     }
+}
+
+fn negative_test(action: &Action) -> Option<&ClusterTest> {
+    let (Action::Wait(condition) | Action::Expect(condition)) = action else { return None };
+    let Test::Cluster(test) = &condition.test else { return None };
+    test.claims.iter().any(|(claim, _)| claim.holds_when_down()).then_some(test)
 }
 
 fn isolated_members(snapshot: &Snapshot) -> BTreeSet<String> {
@@ -149,12 +158,7 @@ impl ScenarioContext {
     fn negative_tests(&self) -> Vec<&ClusterTest> {
         let mut tests = Vec::new();
         for planned in &self.plan.steps {
-            if let Action::Wait(condition) | Action::Expect(condition) = &planned.step.action
-                && let Test::Cluster(test) = &condition.test
-                && test.claims.iter().any(|(claim, _)| claim.holds_when_down())
-            {
-                tests.push(test);
-            }
+            tests.extend(negative_test(&planned.step.action));
         }
         tests
     }
@@ -181,6 +185,7 @@ impl ScenarioContext {
                 }
                 Action::Do(Verb::Start, names) if !names.is_all() => nodes.extend(self.expand_all(names)?),
                 Action::Do(Verb::Kill | Verb::Stop, _) => break,
+                action if is_cluster_down && negative_test(action).is_some() => break,
                 _ => {}
             }
         }

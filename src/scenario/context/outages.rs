@@ -10,7 +10,7 @@ use crate::cluster::{Snapshot, Vitals};
 
 /// What can show that a node is down.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::scenario) enum Witness {
+pub(in crate::scenario) enum ConfirmedBy {
     /// The lab confirms its own actions, and has no supervisor.
     Lab,
     /// The API confirms the deletion of a pod, and a finalizer keeps a stopped one down.
@@ -18,7 +18,7 @@ pub(in crate::scenario) enum Witness {
     /// The engine confirms its action, but a supervisor may start the container again.
     Engine,
     HealthCheck,
-    None,
+    Nothing,
 }
 
 #[derive(Clone)]
@@ -26,7 +26,7 @@ pub(in crate::scenario) struct Outage {
     pub(in crate::scenario) node: String,
     pub(in crate::scenario) verb: Verb,
     pub(in crate::scenario) step: String,
-    pub(in crate::scenario) witness: Witness,
+    pub(in crate::scenario) confirmed_by: ConfirmedBy,
     pub(in crate::scenario) before: Vitals,
     /// The time limit of each check of the member.
     pub(in crate::scenario) timeout: Duration,
@@ -45,7 +45,7 @@ impl Outage {
         self.verb != Verb::Pause && now.has_new_listener(&self.before)
     }
 
-    /// One response is not enough: a `tcp` check that waits for a paused server takes the close from a new fault for one.
+    /// A `tcp` check can mistake a close caused by a fault for a response, so two responses are required.
     pub(in crate::scenario) fn was_seen_back(&self) -> bool {
         self.has_restarted || self.responses > 1
     }

@@ -15,7 +15,7 @@ use crate::cluster::{NodeLocation, Vitals, check_vitals};
 use crate::inject::NetnsSelector;
 use crate::linux::thread::{at_once, lock};
 use crate::recorded_run::{Failure, apply_to_nodes};
-use crate::scenario::context::outages::{Outage, Witness};
+use crate::scenario::context::outages::{ConfirmedBy, Outage};
 use crate::scenario::state::Runner;
 
 /// How long a member may keep running after its kill or pause command has exited.
@@ -38,7 +38,7 @@ impl Runner<'_> {
 
         let ending = lock(&self.context.outages)
             .take(|outage| nodes.contains(&outage.node) && outage.verb.undone_by() == Some(verb));
-        let problems: Vec<_> = self.returned(ending)?.iter().map(describe_return).collect();
+        let problems: Vec<_> = self.ended_early(ending)?.iter().map(describe_return).collect();
         fail_with(&problems)?;
         self.apply(nodes, verb)?;
         if verb == Verb::Start {
@@ -53,7 +53,7 @@ impl Runner<'_> {
         outages.retain(|outage| !outage.is_awaited);
 
         let mut problems = Vec::new();
-        for outage in self.returned(outages)? {
+        for outage in self.ended_early(outages)? {
             let Outage { node, step, .. } = &outage;
             if outage.verb == Verb::Kill {
                 self.record.note(format!(
@@ -61,7 +61,8 @@ impl Runner<'_> {
                      `start` step"
                 ));
             } else {
-                problems.push(describe_return(&outage));
+                let remedy = format!("if another step brings it back, add `wait.live = \"{node}\"` after that step");
+                problems.push(format!("{}; {remedy}", describe_return(&outage)));
             }
         }
         fail_with(&problems)
@@ -92,14 +93,14 @@ impl Runner<'_> {
         Ok(applied)
     }
 
-    pub(super) fn witness(&self, node: &str, verb: Verb) -> Result<Witness> {
+    pub(super) fn confirmed_by(&self, node: &str, verb: Verb) -> Result<ConfirmedBy> {
         let check = self.context.cluster.node(node).ok().and_then(|node| node.check.as_ref());
         Ok(match (self.context.action(node, verb)?, check) {
-            (CleanupAction::Lab(..), _) => Witness::Lab,
-            (CleanupAction::Pod { .. }, _) => Witness::Kubernetes,
-            (CleanupAction::Container { .. }, _) => Witness::Engine,
-            (_, Some(_)) => Witness::HealthCheck,
-            (_, None) => Witness::None,
+            (CleanupAction::Lab(..), _) => ConfirmedBy::Lab,
+            (CleanupAction::Pod { .. }, _) => ConfirmedBy::Kubernetes,
+            (CleanupAction::Container { .. }, _) => ConfirmedBy::Engine,
+            (_, Some(_)) => ConfirmedBy::HealthCheck,
+            (_, None) => ConfirmedBy::Nothing,
         })
     }
 
@@ -110,7 +111,7 @@ impl Runner<'_> {
     }
 
     /// Does not wait for the response of a member whose sockets already show that it runs.
-    pub(super) fn find_process(&self, node: &str) -> Result<Vitals> {
+    pub(super) fn quick_vitals(&self, node: &str) -> Result<Vitals> {
         if self.context.cluster.node(node)?.client_port.is_some() {
             let vitals = self.vitals(node, BRIEF_TIMEOUT)?;
             if vitals.is_running() == Some(true) {
@@ -123,19 +124,19 @@ impl Runner<'_> {
     /// Records the state of a node before its failure.
     fn prepare_outage(&self, node: &str, verb: Verb) -> Result<Outage> {
         let start = Instant::now();
-        let mut witness = self.witness(node, verb)?;
+        let mut confirmed_by = self.confirmed_by(node, verb)?;
         // A member with its own start command may be another server than the etcd that the lab acts on.
-        if witness == Witness::Lab {
-            witness = self.witness(node, Verb::Start)?;
+        if confirmed_by == ConfirmedBy::Lab {
+            confirmed_by = self.confirmed_by(node, Verb::Start)?;
         }
 
         let mut before = Vitals::default();
         let mut timeout = self.context.verdict_timeout();
-        if witness == Witness::HealthCheck && verb == Verb::Pause {
+        if confirmed_by == ConfirmedBy::HealthCheck && verb == Verb::Pause {
             before = self.vitals(node, timeout)?;
             timeout = (SILENCE_FACTOR * start.elapsed()).clamp(BRIEF_TIMEOUT, timeout);
-        } else if witness == Witness::HealthCheck {
-            before = self.find_process(node)?;
+        } else if confirmed_by == ConfirmedBy::HealthCheck {
+            before = self.quick_vitals(node)?;
             if before.listens() {
                 timeout = BRIEF_TIMEOUT;
             }
@@ -144,7 +145,7 @@ impl Runner<'_> {
             node: node.to_owned(),
             verb,
             step: self.step.clone(),
-            witness,
+            confirmed_by,
             before,
             timeout,
             since: start,
@@ -158,7 +159,7 @@ impl Runner<'_> {
     fn begin_outage(&self, mut outage: Outage) -> Result<Option<String>> {
         if let Some(reason) = why_unconfirmable(&outage) {
             self.record.note(format!("cannot confirm the {} of {}: {reason}", outage.verb.name(), outage.node));
-        } else if outage.witness == Witness::HealthCheck {
+        } else if outage.confirmed_by == ConfirmedBy::HealthCheck {
             match self.wait_until_down(&outage)? {
                 Ok(now) => outage.has_restarted = outage.shows_restart(&now),
                 Err(problem) => return Ok(Some(problem)),
@@ -182,6 +183,9 @@ impl Runner<'_> {
             if is_down {
                 return Ok(Ok(now));
             }
+            if is_last && outage.verb != Verb::Pause && self.has_stopped_behind_proxy(outage)? {
+                return Ok(Ok(now));
+            }
             if is_last || !self.cancel.sleep(POLL_INTERVAL.max(start.elapsed() / 4)) {
                 return Ok(Err(describe_survival(outage, &now, limit)));
             }
@@ -191,8 +195,14 @@ impl Runner<'_> {
         }
     }
 
+    /// A proxy such as Docker's keeps the member's port open, and closes each connection once the member is gone.
+    fn has_stopped_behind_proxy(&self, outage: &Outage) -> Result<bool> {
+        let now = self.vitals(&outage.node, self.context.verdict_timeout())?;
+        Ok(outage.before.responds == Some(true) && now.listens() && now.responds.is_none())
+    }
+
     /// Keeps the outages that have not lasted until now.
-    pub(super) fn returned(&self, outages: Vec<Outage>) -> Result<Vec<Outage>> {
+    pub(super) fn ended_early(&self, outages: Vec<Outage>) -> Result<Vec<Outage>> {
         let results = at_once(outages.iter().map(|outage| || self.has_returned(outage)).collect());
         let mut returned = Vec::new();
         for (outage, has_returned) in outages.into_iter().zip(results) {
@@ -205,13 +215,15 @@ impl Runner<'_> {
 
     fn has_returned(&self, outage: &Outage) -> Result<bool> {
         let is_pause = outage.verb == Verb::Pause;
-        Ok(match outage.witness {
-            Witness::Lab | Witness::Kubernetes | Witness::None => false,
+        Ok(match outage.confirmed_by {
+            ConfirmedBy::Lab | ConfirmedBy::Kubernetes | ConfirmedBy::Nothing => false,
             _ if outage.verb == Verb::Kill && self.is_in_pod(&outage.node) => false,
             _ if outage.was_seen_back() => true,
-            Witness::Engine => !is_pause && self.context.cluster.target(&outage.node).is_ok(),
-            Witness::HealthCheck if is_pause && outage.responses == 0 && outage.since.elapsed() < SHORT_PAUSE => false,
-            Witness::HealthCheck => {
+            ConfirmedBy::Engine => !is_pause && self.context.cluster.target(&outage.node).is_ok(),
+            ConfirmedBy::HealthCheck if is_pause && outage.responses == 0 && outage.since.elapsed() < SHORT_PAUSE => {
+                false
+            }
+            ConfirmedBy::HealthCheck => {
                 let now = self.vitals(&outage.node, outage.timeout)?;
                 now.responds == Some(true) || outage.shows_restart(&now)
             }
@@ -225,8 +237,8 @@ impl Runner<'_> {
     }
 }
 
-fn why_unconfirmable(Outage { witness, verb, before, .. }: &Outage) -> Option<&'static str> {
-    if *witness == Witness::None {
+fn why_unconfirmable(Outage { confirmed_by, verb, before, .. }: &Outage) -> Option<&'static str> {
+    if *confirmed_by == ConfirmedBy::Nothing {
         Some("the node has no `check`")
     } else if before.is_running() == Some(false) {
         Some("it was already down")

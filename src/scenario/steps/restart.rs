@@ -9,7 +9,7 @@ use crate::cluster::{Evidence, View};
 use crate::linux::thread::{at_once, lock};
 use crate::recorded_run::Failure;
 use crate::scenario::context::claims::Steady;
-use crate::scenario::context::outages::Witness;
+use crate::scenario::context::outages::ConfirmedBy;
 use crate::scenario::file::describe;
 use crate::scenario::file::{Order, ReadyCheck, Restart};
 use crate::scenario::state::Runner;
@@ -74,34 +74,42 @@ impl Runner<'_> {
                 None => unknown.push(node.clone()),
             }
         }
-        self.act_on_nodes(&self.context.without_absent_pods(&running), Verb::Stop)?;
+        for verb in [Verb::Stop, Verb::Kill] {
+            let mut selected = self.context.without_absent_pods(&running);
+            selected.retain(|node| self.verb_to_end(node) == verb);
+            self.act_on_nodes(&selected, verb)?;
+        }
         for node in &unknown {
             self.stop_if_running(spec, node)?;
         }
 
         // The old process is gone, so a restart by a supervisor counts too.
-        let stopped = lock(&self.context.outages).take(|outage| running.contains(&outage.node));
+        let stopped =
+            lock(&self.context.outages).take(|outage| running.contains(&outage.node) || unknown.contains(&outage.node));
         let mut down = nodes.to_vec();
-        for outage in self.returned(stopped)? {
+        for outage in self.ended_early(stopped)? {
             self.record.note(format!("{} has restarted by itself", outage.node));
             down.retain(|node| *node != outage.node);
         }
         self.act_on_nodes(&down, Verb::Start).map(drop)
     }
 
-    /// Stops a node that may be down already, in which case its command may fail.
+    /// A node is killed only if it has no other command.
+    fn verb_to_end(&self, node: &str) -> Verb {
+        let has_only_kill =
+            self.context.action(node, Verb::Stop).is_err() && self.context.action(node, Verb::Kill).is_ok();
+        if has_only_kill { Verb::Kill } else { Verb::Stop }
+    }
+
+    /// Stops a node that may be down already, in which case its command may fail or be missing.
     fn stop_if_running(&self, spec: &Restart, node: &str) -> Result<(), Failure> {
-        if self.context.action(node, Verb::Stop).is_err() {
-            self.record
-                .note(format!("cannot confirm the restart of {node}: it may be running, and has no stop command"));
-            return Ok(());
-        }
-        match self.act_on_nodes(&[node.to_owned()], Verb::Stop) {
+        match self.act_on_nodes(&[node.to_owned()], self.verb_to_end(node)) {
             Err(Failure::Error(error)) => {
                 if self.evaluate(&spec.ready.test(node), &mut Steady::default(), READY_CHECK_TIMEOUT)?.is_ok() {
                     return Err(error.into());
                 }
-                self.record.note(format!("assuming that {node} is down: {error:#}"));
+                self.record
+                    .note(format!("{node} is not ready and cannot be stopped, so it is only started: {error:#}"));
                 Ok(())
             }
             stopped => stopped.map(drop),
@@ -125,14 +133,14 @@ impl Runner<'_> {
 
     /// `None` if that is unknown. For a node that this run has stopped, the start verifies that it has stayed down.
     fn is_running(&self, node: &str) -> Result<Option<bool>> {
-        Ok(match self.witness(node, Verb::Start)? {
+        Ok(match self.confirmed_by(node, Verb::Start)? {
             // A pod is always deleted.
-            Witness::Kubernetes => Some(true),
-            Witness::Lab => Some(!self.context.repairs()?.contains(&(node.to_owned(), Verb::Start))),
+            ConfirmedBy::Kubernetes => Some(true),
+            ConfirmedBy::Lab => Some(!self.context.repairs()?.contains(&(node.to_owned(), Verb::Start))),
             _ if self.was_stopped(node) => Some(false),
-            Witness::Engine => Some(self.context.cluster.target(node).is_ok()),
-            Witness::HealthCheck => self.find_process(node)?.is_running(),
-            Witness::None => None,
+            ConfirmedBy::Engine => Some(self.context.cluster.target(node).is_ok()),
+            ConfirmedBy::HealthCheck => self.quick_vitals(node)?.is_running(),
+            ConfirmedBy::Nothing => None,
         })
     }
 

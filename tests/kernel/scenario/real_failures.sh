@@ -58,6 +58,23 @@ test_a_fault_does_not_confirm_a_kill() {
   ends 0 scenario "${steps[@]}"
 }
 
+# tier: slow
+test_a_kill_is_confirmed_behind_a_proxy_that_keeps_the_port() {
+  daemon proxy.log ip netns exec n2 python3 -c '
+import contextlib, socket
+server = socket.create_server(("", 9090))
+while True:
+    with contextlib.suppress(OSError), server.accept()[0] as client, socket.create_connection(("127.0.0.1", 8080)) as member:
+        if request := client.recv(65536):
+            member.sendall(request)
+            member.shutdown(socket.SHUT_WR)
+            client.sendall(member.makefile("rb").read())'
+  eventually curl -f 10.0.0.2:9090
+  check=${check/8080/9090} commands
+  ends 0 scenario 'kill = "n2"' 'start = "n2"'
+  [[ $said != *"cannot confirm"* ]]
+}
+
 test_a_killed_member_must_stay_down_until_its_start() {
   commands kill "$supervised"
   ends 3 scenario 'kill = "n2"' 'start = "n2"'
@@ -142,6 +159,14 @@ test_a_restart_stops_each_node_that_runs() {
   check='' commands stop false
   ends 1 scenario "$restart"
   says "cannot stop n1"
+
+  commands
+  sed -i "s/stop = '[^']*', //" nodes.toml
+  ends 0 scenario 'kill = "n1"' "$restart"
+  calls_are "kill n1 start n1 kill n2 start n2"
+  nodes 2 'commands.start = "true"'
+  not scenario "$restart" &>log
+  grep "no stop command" log
 }
 
 test_a_member_that_was_dead_before_the_run_is_no_evidence_of_a_fault() {
@@ -170,6 +195,11 @@ test_a_scenario_may_start_with_members_down() {
   control kill n2
   ends 0 scenario 'expect.not-live = "n2"' "$fault" 'expect.no-quorum = "n2"'
   control kill n1
+  commands start true
+  ends 3 scenario "$fault" 'expect.no-quorum = "all"' 'start = "all"'
+  says "n1, n2 have been down since before the run"
+  commands
+  echo 'telemetry.on = false' >>nodes.toml
   ends 0 scenario 'start = "n1"' "$fault" 'expect.no-quorum = "n1"' 'expect.no-quorum = "n2"'
   ends 0 scenario "$fault" 'expect.not-live = "n2"' 'start = "n2"' 'kill = "n2"' 'expect.not-live = "n2"'
 

@@ -70,7 +70,9 @@ pub(super) fn of_machines(snapshot: &Snapshot, fault: &Fault, other: &[IpAddr]) 
 
     for neighbour in unseen {
         if is_second_family(neighbour, neighbours, fault) {
-            missed.push(ResolvedPeer::implied(neighbour.ip));
+            for ports in [Ports { first: 1, last: SSH_PORT - 1 }, Ports { first: SSH_PORT + 1, last: u16::MAX }] {
+                missed.push(ResolvedPeer { ports: Some(ports), ..ResolvedPeer::implied(neighbour.ip) });
+            }
         }
     }
     Ok(missed)
@@ -85,7 +87,7 @@ fn is_second_family(neighbour: &Neighbour, all: &[Neighbour], fault: &Fault) -> 
     !addresses.is_empty() && addresses.iter().all(|ip| has_host(&fault.peers, *ip))
 }
 
-/// The ports that fail on every host of one family, in the other family.
+/// The ports that fail on every host of one family, in the other family. The user means every server there.
 pub(super) fn of_every_host(fault: &Fault) -> Vec<ResolvedPeer> {
     let mut missed = Vec::new();
     for peer in fault.peers.iter().filter(|peer| peer.is_every_host()) {

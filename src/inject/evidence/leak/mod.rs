@@ -20,7 +20,7 @@ mod watch;
 use std::collections::HashSet;
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 
 use self::bypass::BypassWatch;
 use self::compare::{Leak, find_leaks};
@@ -58,7 +58,7 @@ pub(in crate::inject) struct Baseline {
     /// The counts of each peer behind a router or bridge.
     linked: Vec<(NetnsId, Counts)>,
     /// `None` if the fault misses no address.
-    bypass: Option<BypassWatch>,
+    bypass: Option<Result<BypassWatch>>,
 }
 
 impl<'a> CheckedFault<'a> {
@@ -91,19 +91,24 @@ impl<'a> CheckedFault<'a> {
 
         let mut bypass = None;
         if !self.missed.is_empty() {
-            bypass = Some(BypassWatch::start(self.missed, snapshot, surroundings.linked_peers()?)?);
+            bypass = Some(BypassWatch::start(self.missed, snapshot, surroundings.linked_peers()?));
         }
         Ok(Some(Baseline { taken: Instant::now(), own, linked, bypass }))
     }
 
     /// Describes the leaks since the baseline in one line. `None` if there are none.
     fn describe_leaks(self, baseline: &Baseline) -> Result<Option<String>> {
-        if let Some(bypass) = &baseline.bypass
-            && let Some(text) = bypass.find(self.fault)?
-        {
+        if let Some(text) = self.describe_grown_counts(baseline)? {
             return Ok(Some(text));
         }
+        match &baseline.bypass {
+            Some(Ok(bypass)) => bypass.find(self.fault),
+            Some(Err(error)) => bail!("cannot watch the peer's other addresses: {error:#}"),
+            None => Ok(None),
+        }
+    }
 
+    fn describe_grown_counts(self, baseline: &Baseline) -> Result<Option<String>> {
         let snapshot = Snapshot::of(self.ns);
         let leaks = snapshot.batch(|| self.leaks_since(baseline, &snapshot))?;
 

@@ -19,8 +19,8 @@ use crate::linux::netns::NetNs;
 use crate::linux::thread::at_once;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// A load balancer gives different ids within this many connections.
-const ATTEMPTS: usize = 3;
+/// A load balancer gives different ids within this many connections, unless it sticks to one member.
+const ATTEMPTS: usize = 8;
 /// A Kubernetes node can have an address for each Service.
 const MAX_OWN_ADDRESSES: usize = 16;
 /// Debian resolves the host's own name to 127.0.1.1.

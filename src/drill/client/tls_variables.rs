@@ -18,7 +18,9 @@ pub(super) struct TlsVariables {
 }
 
 impl TlsVariables {
-    pub(super) fn new(values: BTreeMap<String, String>) -> Self {
+    /// The caller's own variables win, because the service may need another identity than drill.
+    pub(super) fn new(mut values: BTreeMap<String, String>) -> Self {
+        values.retain(|name, _| std::env::var_os(name).is_none_or(|value| value.is_empty()));
         Self { values, ..Self::default() }
     }
 
@@ -38,7 +40,7 @@ impl TlsVariables {
         self.pending.remove(command)
     }
 
-    /// Returns whether there were any.
+    /// Stops passing the variables. Returns false if none were set.
     pub(super) fn withdraw(&mut self) -> bool {
         !std::mem::take(&mut self.values).is_empty()
     }

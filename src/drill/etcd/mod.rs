@@ -21,7 +21,7 @@ pub(super) use self::health::{HealthLog, watch_health};
 pub(super) use self::history::{GrantedLease, History, LeaseId};
 pub(crate) use self::lab::LabConditions;
 use self::lab::PrivateLab;
-pub(crate) use self::shared::Vantage;
+pub(crate) use self::shared::RequestNamespace;
 use crate::cleanup::guard::{CleanupAction, Script};
 use crate::cleanup::node_action::node_variables;
 use crate::cleanup::verb::Verb;

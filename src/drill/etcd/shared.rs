@@ -19,16 +19,16 @@ use crate::linux::thread::at_once;
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The namespace in which the request and the checks run.
-pub(crate) struct Vantage {
+pub(crate) struct RequestNamespace {
     pub(crate) target: NetnsTarget,
     /// Whether the service runs there too, and so has the same loopback.
     pub(crate) has_service: bool,
 }
 
 impl Etcd {
-    /// The members among the nodes. If one of them is not on this host, all are checked from `vantage`, because a login
+    /// The members among the nodes. If one of them is not on this host, all are checked from `namespace`, because a login
     /// to a failing member could hang. `tls_files` are for the members that have none of their own.
-    pub(crate) fn of_nodes(cluster: &Cluster, tls_files: &TlsFiles, vantage: &Vantage) -> Result<Self> {
+    pub(crate) fn of_nodes(cluster: &Cluster, tls_files: &TlsFiles, namespace: &RequestNamespace) -> Result<Self> {
         cluster.require_members()?;
         if let Some(other) = cluster.members().find(|member| member.check != Some(Check::Etcd)) {
             bail!(Usage(format!(
@@ -46,30 +46,30 @@ impl Etcd {
         let mut etcd = if nodes.iter().all(Node::is_local) {
             Self::new(nodes, cluster, None)?
         } else {
-            Self::seen_from(vantage, nodes)?
+            Self::seen_from(namespace, nodes)?
         };
         etcd.tls_files = etcd.members[0].node.tls_files.clone();
         etcd.separate_learners()?;
-        etcd.complete_endpoints(vantage, None)?;
+        etcd.complete_endpoints(namespace, None)?;
         Ok(etcd)
     }
 
     /// The members that the one at `contact` lists.
-    pub(crate) fn at_url(contact: &str, vantage: &Vantage) -> Result<Self> {
-        let listed = EtcdCluster::discover(&vantage.target.ns, contact)?;
+    pub(crate) fn at_url(contact: &str, namespace: &RequestNamespace) -> Result<Self> {
+        let listed = EtcdCluster::discover(&namespace.target.ns, contact)?;
         let nodes = EtcdRoutes::new(&[contact]).nodes(&listed, &listed.select(Members::All)?);
 
-        let mut etcd = Self::seen_from(vantage, nodes)?;
+        let mut etcd = Self::seen_from(namespace, nodes)?;
         etcd.tls_files = TlsFiles::for_etcd_urls();
         etcd.url_port = parse_endpoint(contact).map(|(_, port)| port);
-        etcd.complete_endpoints(vantage, Some(contact))?;
+        etcd.complete_endpoints(namespace, Some(contact))?;
         Ok(etcd)
     }
 
-    fn seen_from(vantage: &Vantage, nodes: Vec<Node>) -> Result<Self> {
+    fn seen_from(namespace: &RequestNamespace, nodes: Vec<Node>) -> Result<Self> {
         let unlocated = nodes.iter().map(|node| Node { location: None, pod: None, ..node.clone() });
         let checked = Arc::new(Cluster::new(unlocated.collect(), OtherNames::Rejected));
-        Self::new(nodes, checked, Some(Observer::Namespace(vantage.target.try_clone()?)))
+        Self::new(nodes, checked, Some(Observer::Namespace(namespace.target.try_clone()?)))
     }
 
     fn separate_learners(&mut self) -> Result<()> {
@@ -82,9 +82,9 @@ impl Etcd {
     }
 
     /// If the service uses an address that this misses, each round reports it as unknown.
-    fn complete_endpoints(&mut self, vantage: &Vantage, contact: Option<&str>) -> Result<()> {
-        let finder = EndpointFinder::new(&vantage.target.ns, contact)?;
-        let results = at_once(self.members.iter().map(|member| || self.find(&finder, member, vantage)).collect());
+    fn complete_endpoints(&mut self, namespace: &RequestNamespace, contact: Option<&str>) -> Result<()> {
+        let finder = EndpointFinder::new(&namespace.target.ns, contact)?;
+        let results = at_once(self.members.iter().map(|member| || self.find(&finder, member, namespace)).collect());
         for (member, result) in self.members.iter_mut().zip(results) {
             match result {
                 Ok(found) => member.endpoints = found,
@@ -94,9 +94,9 @@ impl Etcd {
         Ok(())
     }
 
-    fn find(&self, finder: &EndpointFinder, member: &Member, vantage: &Vantage) -> Result<ClientEndpoints> {
+    fn find(&self, finder: &EndpointFinder, member: &Member, namespace: &RequestNamespace) -> Result<ClientEndpoints> {
         let mut found = finder.complete(&self.member(&member.node.name)?, &member.endpoints)?;
-        if !vantage.has_service {
+        if !namespace.has_service {
             found.all.retain(|address| !address.ip().is_loopback() || member.endpoints.all.contains(address));
         }
         Ok(found)

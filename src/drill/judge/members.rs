@@ -141,17 +141,17 @@ impl Activity {
         affected.difference(&served).next().map(|(pid, name)| format!("{name} (pid {pid})"))
     }
 
-    /// An endpoint on one of these ports that is not a peer, and has had a connection or sent data after `since`. A
+    /// The endpoints other than the peers that have had a connection or sent data after `since`. A
     /// watch without events has only the connection.
-    pub(super) fn unknown_server(&self, ports: &BTreeSet<u16>, since: Duration) -> Option<SocketAddr> {
+    pub(super) fn other_servers_since(&self, since: Duration) -> BTreeSet<SocketAddr> {
         let received = self.exchanges(Flow::Received).filter(|timed| timed.after >= since && !timed.exchange.is_peer);
         let senders = received.map(|timed| timed.exchange.contact.endpoint);
         let connected = self.other_servers.iter().filter(|(_, at)| **at >= since).map(|(server, _)| *server);
-        senders.chain(connected).find(|endpoint| ports.contains(&endpoint.port()))
+        senders.chain(connected).collect()
     }
 
     /// Whether the client stays connected to these endpoints, as it must for a watch. A v2 client reconnects after each
-    /// event, so a series of connections counts too.
+    /// event, so a series of connections counts too if it covers a third of the time.
     pub(in crate::drill) fn stays_connected(&self, endpoints: &BTreeSet<SocketAddr>, since: Duration) -> bool {
         let mut total = Duration::ZERO;
         for connection in self.connections.iter().filter(|one| endpoints.contains(&one.last.tcp.remote)) {

@@ -87,7 +87,7 @@ impl Outcome {
             Self::NotStaged(error) => summary("drill could not stage the failure").reason(error),
             Self::UnknownAddress(server) => summary("reached an unknown address")
                 .reason(format!("the service was connected to {server}, which is not a known address of a member"))
-                .hint("add that address to its member in a nodes file"),
+                .hint(format!("add that address to its member in a nodes file; if it is another cluster, add --except {server}")),
             Self::NotAffected { .. } => summary("the failure did not affect the service")
                 .reason(format!("the service did not use {victims} during the failure"))
                 .hint(WRITE_AND_WAIT),
@@ -95,7 +95,7 @@ impl Outcome {
                 summary("answered only from its cache").reason(cache_reason(sign, victims)).hint(WRITE_AND_WAIT)
             }
             Self::WatchesMissing(None) => summary("its watch did not resume")
-                .reason("drill saw no watch of the service resume, and --request did not notice (--allow-offline accepts that)")
+                .reason("the service's watch was not seen to resume, and --request does not test it (--allow-offline accepts that)")
                 .hint(WRITE_AND_WAIT),
             Self::WatchesMissing(Some(shortage)) => missing(*shortage, "watches")
                 .hint("open every watch again after an error, and make --request test each watch and each worker"),

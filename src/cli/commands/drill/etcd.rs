@@ -17,7 +17,7 @@ use crate::cli::commands::run::dry_run::{self, Heading};
 use crate::cli::selection::Selection;
 use crate::cli::{child, out, privileges};
 use crate::cluster::{Cluster, TlsFiles};
-use crate::drill::{self, DRILL_NAME, Drill, DrillKind, Etcd, EtcdOptions, Setup, Vantage};
+use crate::drill::{self, DRILL_NAME, Drill, DrillKind, Etcd, EtcdOptions, RequestNamespace, Setup};
 use crate::error::{Missing, Usage};
 use crate::fault::ProgramScope;
 use crate::id::ProcessId;
@@ -164,20 +164,20 @@ fn connect(selection: &Selection, args: &DrillArgs, drill: &Drill, source: Sourc
     let cluster = &selection.cluster;
     let (etcd, cluster) = match source {
         Source::PrivateLab => Etcd::in_private_lab(&args.lab.conditions())?,
-        Source::Url(contact) => (Etcd::at_url(contact, &vantage(cluster, drill)?)?, Arc::clone(cluster)),
+        Source::Url(contact) => (Etcd::at_url(contact, &request_namespace(cluster, drill)?)?, Arc::clone(cluster)),
         Source::Nodes => {
             // etcdctl's variables alone may describe another cluster than the nodes.
             let tls_files = if args.tls == TlsArgs::default() { TlsFiles::default() } else { args.tls.files() };
-            (Etcd::of_nodes(cluster, &tls_files, &vantage(cluster, drill)?)?, Arc::clone(cluster))
+            (Etcd::of_nodes(cluster, &tls_files, &request_namespace(cluster, drill)?)?, Arc::clone(cluster))
         }
     };
     Ok((etcd, privileges::for_rules(&cluster, false, Credentials::default())?))
 }
 
-fn vantage(cluster: &Cluster, drill: &Drill) -> Result<Vantage> {
+fn request_namespace(cluster: &Cluster, drill: &Drill) -> Result<RequestNamespace> {
     let target = Targets::open(cluster, &drill.selectors)?.into_single("drill")?;
     if drill.is_inside {
-        return Ok(Vantage { target, has_service: true });
+        return Ok(RequestNamespace { target, has_service: true });
     }
-    Ok(Vantage { target: NetnsSelector::Here.open()?, has_service: drill.selectors.is_empty() })
+    Ok(RequestNamespace { target: NetnsSelector::Here.open()?, has_service: drill.selectors.is_empty() })
 }

@@ -3,6 +3,7 @@
 //! Many requests never need etcd, such as a health check or a read from a cache. A round with such requests passes only
 //! if the service's own traffic has moved to another member.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Case, Recording, catch_up, counts, rules};
@@ -28,7 +29,7 @@ pub(super) fn about_failure(case @ Case { round, evidence }: Case) -> Option<Out
     if let Err(health) = &round.confirmed {
         return Some(Outcome::NotConfirmed(health.clone()));
     }
-    if let Some(server) = round.seen.sockets.unknown_server(&fault.server_ports, fault.working_since) {
+    if let Some(server) = unknown_server(round) {
         return Some(Outcome::UnknownAddress(server));
     }
     if was_affected(case) {
@@ -40,6 +41,12 @@ pub(super) fn about_failure(case @ Case { round, evidence }: Case) -> Option<Out
         Some(missing) if has_worked => Some(missing),
         _ => Some(Outcome::NotAffected { has_worked }),
     }
+}
+
+/// A server on a client port may be a member at an address that no fault covers.
+fn unknown_server(Recording { before, fault, seen, .. }: &Recording) -> Option<SocketAddr> {
+    let servers = seen.sockets.other_servers_since(fault.working_since);
+    servers.difference(&before.excepted).copied().find(|server| fault.server_ports.contains(&server.port()))
 }
 
 /// What the service's own results and sockets show. The traffic of members and checks is not among them.

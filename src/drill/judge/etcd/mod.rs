@@ -66,6 +66,9 @@ pub(in crate::drill) struct BeforeFailure {
     pub(in crate::drill) failing: BTreeSet<SocketAddr>,
     /// The endpoints of the members that sent the service no data.
     pub(in crate::drill) unused: BTreeSet<SocketAddr>,
+    /// The servers that `--except` declares not to be members, such as those of a second cluster.
+    #[serde(default)]
+    pub(in crate::drill) excepted: BTreeSet<SocketAddr>,
     /// The members that the service has left in earlier rounds, and does not use now.
     pub(in crate::drill) avoided: Vec<String>,
     pub(in crate::drill) counts: Counts,

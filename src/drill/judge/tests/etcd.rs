@@ -211,6 +211,16 @@ fn if_requests_need_no_etcd_the_services_own_traffic_must_move() {
 }
 
 #[test]
+fn a_server_at_an_unknown_address_leaves_any_round_untested_unless_it_is_excepted() {
+    let mut round = service("no-quorum").error(2500).ok(3000..END).recording_at(END);
+    let server = "10.9.9.9:7000".parse().unwrap();
+    round.seen.sockets.other_servers.insert(server, ms(1500));
+    assert_eq!(round.judge().etcd.unwrap().outcome, Outcome::UnknownAddress(server));
+    round.before.excepted.insert(server);
+    assert_eq!(round.judge().result, Passed);
+}
+
+#[test]
 fn another_clients_new_watch_does_not_stand_in_for_that_of_the_service() {
     let beside_one = |kind, elsewhere: fn(u64) -> u64| {
         with(with_watches(service(kind).error(2500).ok(3000..END), |at| [2, elsewhere(at)]), |etcd| {

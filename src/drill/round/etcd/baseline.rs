@@ -71,10 +71,15 @@ impl State<'_> {
     pub(super) fn without_fault(&mut self, mut execution: Execution) -> Result<RoundReport> {
         let mut report = self.observe(&mut execution).map_err(|error| execution.add_last_line(error));
         // A script that discards its errors hides that its flags conflict with the variables.
-        if report.is_err() && !execution.context.cancel.is_cancelled() && execution.client.withdraw_tls_variables() {
+        if let Err(first) = &report
+            && !execution.context.cancel.is_cancelled()
+            && execution.client.withdraw_tls_variables()
+        {
             execution.phase("trying again without ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY");
             execution.client.start_over()?;
-            report = self.observe(&mut execution).or(report);
+            report = self
+                .observe(&mut execution)
+                .map_err(|second| anyhow!("{first:#}; without the TLS variables: {second:#}"));
         }
         execution.client.startup = None;
 

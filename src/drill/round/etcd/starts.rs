@@ -40,7 +40,8 @@ impl Turn<'_, '_> {
         self.execution.client.start_again();
         let Some(since) = self.wait_for_new_run(limits.timeout)? else {
             let error = self.last_error();
-            let is_watching = etcd.is_private() && etcd.names().iter().any(|member| self.state.counts_watch_on(member));
+            let is_watching =
+                etcd.is_private() && etcd.names().iter().any(|member| self.state.member_reports_watch(member));
             if is_watching && !self.execution.client.has_exited_for_good() {
                 return Err(Outcome::BrokenAfterRestart(error).into());
             }

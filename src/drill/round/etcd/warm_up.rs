@@ -192,7 +192,9 @@ impl Turn<'_, '_> {
         if !etcd.is_private() && with_watch.is_empty() {
             counts.watches = 0;
         }
+        let excepted = self.execution.drill.request.except.iter().filter_map(|peer| peer.text.parse().ok());
         Ok(BeforeFailure {
+            excepted: excepted.filter(|server| etcd.name_at(*server).is_none()).collect(),
             failing: etcd.endpoints_of(&affected),
             unused: etcd.endpoints_of(&unused),
             avoided: self.state.left.keys().filter(|member| unused.contains(member)).cloned().collect(),

@@ -41,7 +41,7 @@ impl State<'_> {
     /// The members on which the service may have a watch now. It has worked since `since`.
     pub(super) fn members_with_watch(&self, log: &Log, since: Duration) -> Vec<String> {
         let mut members = self.etcd.names();
-        members.retain(|member| self.counts_watch_on(member));
+        members.retain(|member| self.member_reports_watch(member));
         if !self.etcd.is_private() {
             let open = recent_watches(&self.census.since(log.start), u64::max);
             members.retain(|member| self.stays_connected(member, log, since));
@@ -51,7 +51,7 @@ impl State<'_> {
     }
 
     /// A member may still count a watch that has left it, because the fault has dropped the close.
-    pub(super) fn counts_watch_on(&self, member: &str) -> bool {
+    pub(super) fn member_reports_watch(&self, member: &str) -> bool {
         let left = self.left.get(member).copied();
         let censuses = self.census.since(left.unwrap_or(self.disturbed));
         let readings: Vec<_> = censuses.iter().filter_map(|(_, census)| census.of(member)).collect();
@@ -82,7 +82,9 @@ impl Turn<'_, '_> {
         if remaining.len() < victims.len() {
             return;
         }
-        owners.have_moved &= self.plan.victims != Victims::All;
+        if self.plan.victims == Victims::All {
+            owners.have_moved = false;
+        }
         owners.count_foreign(remaining);
         owners.count_own(&recent_watches(earlier, u64::min));
 

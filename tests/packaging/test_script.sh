@@ -9,7 +9,8 @@ mkdir -p /run/clone/{scripts,src} /run/clone/tests/{compat,etcd,fidelity,service
 cd /run/clone || exit
 cp -r "$REPOSITORY"/{.ci,.config} .
 cp -r "$REPOSITORY"/scripts/{isolate,test,testing} scripts
-for script in lint provision test-fresh; do ln -s /bin/true "scripts/$script"; done
+for script in lint provision test-fresh; do echo '#!/bin/sh' >"scripts/$script"; done
+chmod +x scripts/*
 printf '[package]\nname = "playdead"\nedition = "2024"\n' >Cargo.toml
 echo 'fn main() {}' >src/main.rs
 touch src/lib.rs tests/{compat,etcd,fidelity,services,timing}/main.rs
@@ -102,7 +103,7 @@ stops_after_a_failed_lint() {
   add_test etcd a::quick true
   add_test etcd b::slow_tier true
   ln -sf test scripts/test-fresh
-  ln -sf /bin/false scripts/lint
+  echo 'exit 1' >>scripts/lint
 
   ends 1 .ci/run
   says 'lints: exit code 1'

@@ -42,7 +42,8 @@ test_a_subscriber_gets_eof_wherever_it_runs_and_however_the_peer_is_named() {
 test_the_server_is_not_named_as_a_witness() {
   for kind in dead-process dead-host hung-process; do
     limit=2.5 subscribe client 10.61.0.1 $kind 10.61.0.1:2379
-    says 'tested: hit by a program at 10.61.0.2;'
+    says 'tested: hit by redis-cli (pid '
+    [[ $said != *redis-server* && $said != *'a program at'* ]]
   done
 }
 

@@ -9,10 +9,9 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use anyhow::Result;
-
 use super::client_watch::ClientWatch;
 use super::judge::{Flow, SocketTable};
+use super::listing::{sockets, sockets_with_clients};
 use crate::fault::{HitCheck, Kind};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::{FaultPlan, FaultPlans};
@@ -23,6 +22,7 @@ use crate::linux::netlink::sockets::Socket;
 pub(in crate::inject) struct BeforeCommit {
     pub(super) stale_senders: Option<HashSet<Flow>>,
     pub(super) written_before_wait: HashMap<Flow, u64>,
+    pub(super) had_unread: HashSet<u64>,
     /// The clients that the fault may reset at any time, even before its first listing, because they retransmit.
     pub(super) stuck_clients: Vec<Socket>,
     /// Follows them, and those that are about to retransmit.
@@ -41,6 +41,7 @@ impl BeforeCommit {
                 let sockets = reading.update(plan);
                 if waits_for_acks {
                     reading.written_before_wait = sockets.unacknowledged();
+                    reading.had_unread = with_unread_data(plan, &sockets);
                     wait = wait.max(sockets.time_until_acknowledged(&plan.fault));
                 }
             }
@@ -82,14 +83,14 @@ impl BeforeCommit {
     }
 }
 
-/// The sockets of the target and its linked peers.
-pub(super) fn sockets(surroundings: &Surroundings) -> Result<SocketTable> {
-    let mut table = SocketTable::of(surroundings.target.tcp_sockets()?);
-    for peer in surroundings.linked_peers()? {
-        // Any namespace but the target may be disappearing.
-        table.add_linked(peer.tcp_sockets().unwrap_or_default());
+/// Searches other namespaces only during a transfer, because that takes milliseconds.
+fn with_unread_data(plan: &FaultPlan, nearby: &SocketTable) -> HashSet<u64> {
+    if nearby.has_bulk_sender(&plan.fault)
+        && let Ok(all) = sockets_with_clients(plan, &Surroundings::of(plan))
+    {
+        return all.with_unread_data();
     }
-    Ok(table)
+    nearby.with_unread_data()
 }
 
 /// Whether the fault gets a verdict, and its rules can reset a connection.

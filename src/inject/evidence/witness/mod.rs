@@ -16,6 +16,7 @@ mod before;
 mod client_watch;
 mod ended_clients;
 mod judge;
+mod listing;
 mod name;
 mod processes;
 mod read;

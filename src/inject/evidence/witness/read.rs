@@ -6,20 +6,20 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::before::{BeforeCommit, sockets};
+use super::before::BeforeCommit;
 use super::client_watch::ClientWatch;
-use super::judge::{Activity, AtEnd, AtStart, BeforeHeal, Flow, Observations, Receivers, Recording, SocketTable};
+use super::judge::{Activity, AtEnd, AtStart, BeforeHeal, Flow, Observations, Receivers, Recording};
+use super::listing::{add_clients, add_transfer_ends, sockets, sockets_with_clients};
 use super::processes::find_processes;
 use super::server_watch::ServerWatch;
 use crate::fault::{HitCheck, Kind};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::read::survey::elements;
-use crate::linux::netlink::conntrack;
 use crate::linux::netlink::nft::Nft;
 use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::netns::NetNs;
-use crate::linux::snapshot::{Snapshot, WantedPeer};
+use crate::linux::snapshot::Snapshot;
 use crate::nft::{Recorded, Set, read_address};
 
 /// The start of a search, and what has collected evidence since.
@@ -28,65 +28,6 @@ pub(super) struct ActiveSearch {
     pub(super) clients: ClientWatch,
     /// Only for `hush`.
     pub(super) servers: Option<ServerWatch>,
-}
-
-/// Adds the other ends of the peers' sockets, and returns the namespaces that it has searched. A test's client is usually in
-/// playdead's `own` namespace, which may NAT it. Searching the others takes milliseconds each, which is worth it only if
-/// hits are required.
-fn add_clients<'a>(
-    table: &mut SocketTable,
-    plan: &FaultPlan,
-    target: &Snapshot,
-    own: &'a NetNs,
-) -> Result<Vec<Snapshot<'a>>> {
-    let fault = &plan.fault;
-    if plan.facts.translates {
-        table.nated.add(&conntrack::in_any_state(&plan.place.ns)?);
-    }
-    if table.has_nated(fault) {
-        table.add_nated_clients(fault, target.tracked()?);
-    }
-
-    let mut searched = Vec::new();
-    if !table.missing_clients(fault).is_empty() {
-        let snapshot = Snapshot::of(own);
-        table.nated.add(&conntrack::in_any_state(own)?);
-        table.add_other_ends(snapshot.tcp_sockets().unwrap_or_default());
-        searched.push(snapshot);
-    }
-
-    if fault.hit_check == HitCheck::Required {
-        let missing = table.missing_clients(fault).into_iter();
-        let wanted = missing.map(|(host, ends)| WantedPeer::new(host.into(), ends)).collect();
-        for located in target.locate(wanted)? {
-            table.add_other_ends(located.snapshot.tcp_sockets().unwrap_or_default());
-            searched.push(located.snapshot);
-        }
-    }
-    Ok(searched)
-}
-
-fn sockets_with_clients(plan: &FaultPlan, surroundings: &Surroundings) -> Result<SocketTable> {
-    let mut table = sockets(surroundings)?;
-    add_clients(&mut table, plan, &surroundings.target, &NetNs::current()?)?;
-    Ok(table)
-}
-
-/// Adds the servers' ends of unfinished transfers, and returns the namespaces that it has searched.
-fn add_transfer_ends(start: &mut AtStart, target: &Snapshot) -> Result<Vec<Snapshot<'static>>> {
-    let missing = start.missing_transfer_ends();
-    let mut by_host = BTreeMap::<_, Vec<_>>::new();
-    for flow in &missing {
-        by_host.entry(flow.source.ip()).or_default().push((flow.source, flow.destination));
-    }
-
-    let wanted = by_host.into_iter().map(|(host, ends)| WantedPeer::new(host.into(), ends)).collect();
-    let mut searched = Vec::new();
-    for located in target.locate(wanted)? {
-        start.add_transfer_ends(&missing, located.snapshot.tcp_sockets().unwrap_or_default());
-        searched.push(located.snapshot);
-    }
-    Ok(searched)
 }
 
 pub(super) fn start(
@@ -100,7 +41,7 @@ pub(super) fn start(
     let target = &surroundings.target;
     let own = NetNs::current()?;
     let mut sockets = sockets(surroundings)?;
-    let BeforeCommit { stale_senders, written_before_wait, stuck_clients, mut clients } = before;
+    let BeforeCommit { stale_senders, written_before_wait, had_unread, stuck_clients, mut clients } = before;
     let ended_before_listing = sockets.add_ended(&stuck_clients);
     let mut searched = add_clients(&mut sockets, plan, target, &own)?;
 
@@ -112,6 +53,7 @@ pub(super) fn start(
         activity,
         stale_senders,
         written_before_wait,
+        had_unread,
         ended_before_listing,
         commit_began: Some(commit_began),
         ..AtStart::default()

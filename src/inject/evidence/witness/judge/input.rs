@@ -34,6 +34,8 @@ pub(crate) struct AtStart {
     pub(crate) stale_senders: Option<HashSet<Flow>>,
     /// The written bytes of the sockets that lacked an ACK when the commit began to wait for ACKs.
     pub(crate) written_before_wait: HashMap<Flow, u64>,
+    /// The cookies of the sockets that had unread data at that time.
+    pub(crate) had_unread: HashSet<u64>,
     pub(crate) sockets: SocketTable,
     /// The clients that were retransmitting before the commit, and whose connections had ended by the first listing.
     /// [`sockets`](Self::sockets) has their earlier state.

@@ -13,6 +13,8 @@ use crate::linux::netlink::sockets::{Ends, Socket, TcpState};
 
 /// Linux delays an ACK by 40 ms on a fast link, plus a tick of its clock.
 const ACK_DELAY: Duration = Duration::from_millis(50);
+/// Less data is a single request or reply.
+pub(super) const MIN_TRANSFER_BYTES: u64 = 32 << 10;
 
 /// How far one end of a connection has closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -169,6 +171,17 @@ impl SocketTable {
         let is_live =
             |socket: &Socket| Phase::of(socket) == Phase::Open && socket.is_held() && !socket.is_retransmitting;
         self.by_flow.iter().filter(|(_, socket)| !is_live(socket)).map(|(flow, _)| *flow).collect()
+    }
+
+    /// The cookies of the sockets whose programs have yet to read what has arrived.
+    pub(crate) fn with_unread_data(&self) -> HashSet<u64> {
+        self.by_flow.values().filter(|socket| socket.unread > 0).map(|socket| socket.cookie).collect()
+    }
+
+    /// Whether a peer is in the middle of sending a transfer.
+    pub(crate) fn has_bulk_sender(&self, fault: &Fault) -> bool {
+        let mut senders = self.by_flow.values().filter(|socket| u64::from(socket.unsent) >= MIN_TRANSFER_BYTES);
+        senders.any(|socket| fault.is_between(socket.local, socket.remote))
     }
 
     /// The number of written bytes of each socket that waits for an ACK.

@@ -8,13 +8,11 @@ use std::time::Duration;
 
 use super::flow::Flow;
 use super::input::AtStart;
+use super::sockets::MIN_TRANSFER_BYTES;
 use crate::linux::netlink::sockets::{Socket, TcpTimer};
 
-/// A fast reader can empty its buffer between the commit and the first listing. Its last data is at most this much older
-/// than the commit.
+/// A fast reader may have an empty buffer in every listing. Its last data is at most this much older than the commit.
 const MAX_DATA_AGE: Duration = Duration::from_millis(50);
-/// Less data is a single request or reply.
-const MIN_TRANSFER_BYTES: u64 = 32 << 10;
 
 impl AtStart {
     /// The sockets at either end of the clients' connections that are receiving, and have more data to come.
@@ -61,7 +59,8 @@ impl AtStart {
     /// False for a transfer that had already run dry, as under an earlier fault.
     fn is_receiving(&self, socket: &Socket) -> bool {
         let age = Duration::from_millis(socket.ms_since_received.into());
-        socket.unread > 0 || (socket.received >= MIN_TRANSFER_BYTES && age <= self.listing_delay + MAX_DATA_AGE)
+        let was_behind = socket.unread > 0 || self.had_unread.contains(&socket.cookie);
+        was_behind || (socket.received >= MIN_TRANSFER_BYTES && age <= self.listing_delay + MAX_DATA_AGE)
     }
 }
 

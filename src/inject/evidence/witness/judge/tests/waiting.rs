@@ -46,6 +46,11 @@ fn an_unfinished_transfer_is_a_hit_once_it_has_run_dry() {
         ("that sender has closed its socket", both(behind, orphan(FinWait1, sender)), "client"),
         ("that sender lacks only an ACK", both(behind, written(100_001, sender)), NONE),
         ("it has read all before the first listing", both(fast, sender), "client"),
+        (
+            "the same, after a pause",
+            both(dry, sender).with(|case| case.start.had_unread.extend([dry.cookie])),
+            "client",
+        ),
         ("it had run dry before the fault", both(dry, sender), NONE),
         ("an upload", upload, "client"),
         ("hush", on_client(Kind::Hush).before(full).destroyed(dry), NONE),

@@ -129,17 +129,24 @@ impl SocketTable {
     /// the client.
     pub(crate) fn missing_clients(&self, fault: &Fault) -> BTreeMap<IpAddr, Vec<Ends>> {
         let mut missing = BTreeMap::<_, Vec<_>>::new();
+        let mut closing = BTreeMap::<_, Vec<_>>::new();
         for (flow, socket) in &self.by_flow {
             let Flow { source: peer, destination: client } = *flow;
             let is_in_use = Phase::of(socket) != Phase::Closed && !fault.is_health_check(client);
             let is_affected = fault.is_between(peer, client) || (fault.is_share() && fault.is_between(client, peer));
             let is_nated = self.nated_clients.contains(&self.nated.at_sender(flow.reversed()));
             if is_in_use && is_affected && !is_nated && self.get(flow.reversed()).is_none() {
-                missing.entry(client.ip()).or_default().push((client, peer));
+                let list = if Phase::of(socket) == Phase::ReceivedFin { &mut closing } else { &mut missing };
+                list.entry(client.ip()).or_default().push((client, peer));
             }
         }
         for flow in self.nated_clients.iter().filter(|flow| self.get(**flow).is_none()) {
             missing.entry(flow.source.ip()).or_default().push((flow.source, flow.destination));
+        }
+
+        // A namespace must have most of its host's listed sockets, and one that has sent its FIN may be long gone.
+        for (host, ends) in closing {
+            missing.entry(host).or_insert(ends);
         }
         missing
     }

@@ -66,6 +66,14 @@ fn the_other_ends_of_the_peers_open_connections_are_searched_for() {
 }
 
 #[test]
+fn a_connection_that_its_client_has_closed_is_searched_for_only_if_there_is_no_other() {
+    let earlier = in_state(CloseWait, socket(Holder::Server, "10.0.0.2:80>10.0.0.1:40001"));
+    let missing = SocketTable::of(&[earlier, server()]).missing_clients(&dead_server());
+    assert_eq!(missing, [(ip("10.0.0.1"), vec![client().ends()])].into());
+    assert_eq!(SocketTable::of(&[earlier]).missing_clients(&dead_server()).len(), 1);
+}
+
+#[test]
 fn another_namespace_adds_only_what_the_target_lacks() {
     let on_loopback = socket(Holder::Client, "127.0.0.1:40000>127.0.0.1:80");
     let mut table = SocketTable::of(&[server()]);

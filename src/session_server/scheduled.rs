@@ -82,7 +82,7 @@ pub(super) fn prepare_and_commit(
     Ok(committed)
 }
 
-/// Returns that time, by the monotonic clock.
+/// Returns the scheduled commit time, by the monotonic clock.
 fn wait_for_commit_time(channel: &mut Channel) -> Result<Duration> {
     // Dropping `_stop` would stop the timer.
     let (timer, _stop) = Timer::new()?;

@@ -188,7 +188,7 @@ impl Observations<'_> {
         if self.fault.kind == Kind::Hush {
             return Vec::new();
         }
-        let mut stopped = Vec::from_iter(self.end.sampled.run_dry.iter().copied());
+        let mut stopped: Vec<_> = self.end.sampled.run_dry.iter().copied().collect();
         for receiver in self.start.unfinished_receivers() {
             if self.after_close(&receiver).is_some_and(|last| has_run_dry(&receiver, last)) {
                 stopped.push(Flow::sent_by(&receiver));

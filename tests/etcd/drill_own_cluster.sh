@@ -33,6 +33,15 @@ test_a_members_loopback_address_fails_with_it_and_an_unknown_address_is_untested
 }
 
 # tier: slow
+test_a_service_on_a_members_host_reaches_every_member_while_one_has_no_quorum() {
+  start_cluster
+  options=(--etcd --nodes nodes.toml --max-gap 9s --down 11s --every 500ms --kinds no-quorum --request ./works.sh)
+  drill 3 "${options[@]}" --netns n2 -- ./agent.py --defect no-leader-requirement
+  holds '.rounds[1] | .members == ["n1"] and .result == "failed"'
+  drill 0 "${options[@]}" --netns n1 -- ./agent.py
+}
+
+# tier: slow
 test_another_clients_watch_does_not_count_for_a_service_that_drill_starts() {
   start_cluster
   start_lasting_watch_on_m1

@@ -13,8 +13,9 @@ use crate::drill::context::RoundContext;
 use crate::drill::judge::etcd::are_leases_renewed;
 use crate::drill::round::Execution;
 use crate::drill::spec::{Effect, Round, Step};
-use crate::fault::{FaultRequest, FlapSchedule, Kind, Lifetime, PartitionRequest, PeerSpec};
+use crate::fault::{FaultRequest, FlapSchedule, Kind, Lifetime, PartitionRequest, PeerSpec, Ports};
 use crate::inject::{Sockets, apply_flap};
+use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
 use crate::linux::thread::start_in;
 use crate::ops::{Injection, Prepared, Subject, TargetSelector};
@@ -51,7 +52,7 @@ impl Turn<'_, '_> {
         if step == Step::Unplug && self.shares_host_with_service(victims)? {
             return Err(Outcome::LeaderIsLocal(victims.join(", ")).into());
         }
-        let Some(subject) = self.subject(step, victims) else { return Ok(None) };
+        let Some(subject) = self.subject(step, victims)? else { return Ok(None) };
         let mut injection = Injection { subject, flap: None };
         if let (Step::Flap(_), Subject::Fault { request, .. }) = (step, &mut injection.subject) {
             injection.flap = Some(apply_flap(FLAP, &mut request.lifetime)?);
@@ -105,52 +106,73 @@ impl Turn<'_, '_> {
         Ok(time - self.execution.client.log().start)
     }
 
-    fn subject(&self, step: Step, victims: &[String]) -> Option<Subject> {
+    fn subject(&self, step: Step, victims: &[String]) -> Result<Option<Subject>> {
         let drill = self.execution.drill;
+        let etcd = self.state.etcd;
         let subject = match step {
             Step::Fault(kind) | Step::Flap(kind) | Step::StartUnder(kind) => {
-                let example = Round { kind: Some(kind), ..*self.execution.round }.faults().pop()?;
-                let request = FaultRequest { peers: self.state.etcd.peers_of(victims).into(), ..example };
+                let mut faults = Round { kind: Some(kind), ..*self.execution.round }.faults();
+                let example = faults.pop().context("internal error: the round has no fault")?;
+                let request = FaultRequest { peers: etcd.peers_of(victims).into(), ..example };
                 Subject::Fault { request, selectors: drill.selectors.clone(), seed: 0 }
             }
+            // A partition between the hosts would also cut the service off from the members on the other side.
+            Step::Isolate if self.shares_host_with_service(&etcd.names())? => {
+                let mut peers = Vec::new();
+                for name in etcd.names() {
+                    let port = etcd.member(&name)?.node.peer_port.context("a member has no peer port")?;
+                    peers.push(PeerSpec::named(&name, Some(Ports::single(port))));
+                }
+                self.dead_host_on(victims, peers)
+            }
             Step::Isolate => {
-                let mut others = self.state.etcd.names();
+                let mut others = etcd.names();
                 others.retain(|member| !victims.contains(member));
                 let groups = PartitionRequest::of_groups(vec![victims.to_vec(), others]);
                 let overrides = drill.request.overrides();
                 Subject::Partition(PartitionRequest { name: drill.request.name.clone(), overrides, ..groups })
             }
             Step::Unplug => {
-                let peers = victims.iter().map(|member| PeerSpec::named(member, None)).collect();
-                let request = FaultRequest {
-                    name: drill.request.name.clone(),
-                    except: drill.request.except.clone(),
-                    allow_lockout: drill.request.allow_lockout,
-                    allow_host_network: drill.request.allow_host_network,
-                    lifetime: Lifetime::Held,
-                    ..FaultRequest::new(Kind::DeadHost, peers)
-                };
-                Subject::Fault {
-                    request,
-                    selectors: victims.iter().cloned().map(TargetSelector::Node).collect(),
-                    seed: 0,
-                }
+                self.dead_host_on(victims, victims.iter().map(|member| PeerSpec::named(member, None)).collect())
             }
-            _ => return None,
+            _ => return Ok(None),
         };
-        Some(subject)
+        Ok(Some(subject))
     }
 
-    /// If all members are on the service's host, a dead member is only its process.
-    fn shares_host_with_service(&self, victims: &[String]) -> Result<bool> {
-        let Some(target) = self.execution.drill.selectors.first() else { return Ok(false) };
-        let target = target.open(&self.execution.context.setup.executor.cluster)?;
-        let own = Snapshot::of(&target.ns).ips()?;
-        let is_here = |member: &String| {
-            let endpoints = self.state.etcd.endpoints_of(std::slice::from_ref(member));
-            endpoints.iter().any(|endpoint| endpoint.ip().is_loopback() || own.contains(&endpoint.ip()))
+    fn dead_host_on(&self, victims: &[String], peers: Vec<PeerSpec>) -> Subject {
+        let drill = self.execution.drill;
+        let request = FaultRequest {
+            name: drill.request.name.clone(),
+            except: drill.request.except.clone(),
+            allow_lockout: drill.request.allow_lockout,
+            allow_host_network: drill.request.allow_host_network,
+            lifetime: Lifetime::Held,
+            ..FaultRequest::new(Kind::DeadHost, peers)
         };
-        Ok(victims.iter().any(is_here) && !self.state.etcd.names().iter().all(is_here))
+        Subject::Fault { request, selectors: victims.iter().cloned().map(TargetSelector::Node).collect(), seed: 0 }
+    }
+
+    /// Whether one of these members is on the service's host, which includes the host of its container. If all members
+    /// are there, a failed member is only its process.
+    fn shares_host_with_service(&self, members: &[String]) -> Result<bool> {
+        let etcd = self.state.etcd;
+        if etcd.is_private() {
+            return Ok(false);
+        }
+        let mut own = Snapshot::of(&NetNs::current()?).ips()?;
+        for target in &self.execution.drill.selectors {
+            let target = target.open(&self.execution.context.setup.executor.cluster)?;
+            own.extend(Snapshot::of(&target.ns).ips()?);
+        }
+
+        let mut here = Vec::new();
+        for name in etcd.names() {
+            if etcd.member(&name)?.node.addresses.iter().any(|ip| ip.is_loopback() || own.contains(ip)) {
+                here.push(name);
+            }
+        }
+        Ok(members.iter().any(|member| here.contains(member)) && here != etcd.names())
     }
 
     fn apply(&mut self, verb: Verb, victims: &[String]) -> Result<()> {

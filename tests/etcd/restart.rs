@@ -108,7 +108,7 @@ fn all_at_once_starts_side_by_side() {
         .map(|name| format!("[nodes.{name}]\nnetns = \"LAB-agent\"\ncommands.start = \"{start}\"\n"))
         .concat();
     let text = format!(
-        "{nodes}[[steps]]\nrestart = {{ nodes = [\"a\", \"b\", \"c\"], order = \"all-at-once\", ready.command = \"true\" }}\n"
+        "{nodes}[[steps]]\nrestart = {{ nodes = [\"a\", \"b\", \"c\"], order = \"all-at-once\", ready.command = \"test -s {started}\" }}\n"
     );
     lab.done(&format!("run {}", lab.file("beside.toml", &text)));
     assert_eq!(std::fs::read_to_string(started).unwrap().lines().count(), 3);

@@ -27,7 +27,7 @@ while True:
 END
 spawn 2 login /usr/bin/python3 -I login.py
 eventually not has_no_listener 2
-echo 'exec 3<>/dev/tcp/10.0.0.2/2222; cat <&3 & cat >&3' >login
+echo 'exec 3<>/dev/tcp/10.0.0.2/2222; sed -u "" <&3 & sed -u "" >&3' >login
 cat >nodes.toml <<'END'
 nodes.n1.via = "ip netns exec n1"
 nodes.n2.via = "bash login"

@@ -63,7 +63,11 @@ pub(super) fn prepare_and_commit(
 
         // After a longer stall, the controller rolls the other hosts back.
         let deadline = scheduled.max(prepared_at) + REPLY_TIMEOUT;
-        ensure!(timer::now()? < deadline, "the commit time passed more than {} s ago", REPLY_TIMEOUT.as_secs());
+        ensure!(
+            timer::now()? < deadline,
+            "the commit time passed more than {} s ago; the host stalled, so it did not apply the fault",
+            REPLY_TIMEOUT.as_secs()
+        );
         Ok(())
     })?;
     let at_ns = nanos(timer::now()?.saturating_sub(fault.last_commit.map_or(Duration::ZERO, |time| time.elapsed())));

@@ -164,7 +164,7 @@ pub(crate) struct DrillArgs {
     /// name a running service with --scope or --container, and test it with --request.
     ///
     /// The service and the checks get the members in `ETCD_ENDPOINTS` and `ETCDCTL_ENDPOINTS`, as comma-separated
-    /// ADDRESS:PORT without a scheme. Faults on the service's connections do not affect the checks. The service and the
+    /// HOST:PORT without a scheme. Faults on the service's connections do not affect the checks. The service and the
     /// checks share the temporary directory `$PLAYDEAD_WORK`.
     ///
     /// The service must work again within 15s (--max-gap) of losing a member. If it loses all members, it must stay up,

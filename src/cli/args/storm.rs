@@ -48,9 +48,9 @@ pub(crate) struct StormArgs {
     /// Exit with 3 if a network fault affected no program or leaked.
     ///
     /// Hits are the traffic of programs, including the members' heartbeats (see docs/understand/verdicts.md). A leak is
-    /// traffic that passed despite the fault. A fault that ended early also fails. The kinds kill and pause are not
-    /// checked. In a lab, COMMAND must also have a route to the members. If COMMAND fails, its exit code takes
-    /// precedence.
+    /// traffic that passed despite the fault. A fault that ended early also fails. The kinds kill and pause need no
+    /// hits, nor does a fault that COMMAND's exit cuts short. In a lab, COMMAND must also have a route to the members.
+    /// If COMMAND fails, its exit code takes precedence.
     #[arg(long)]
     pub(crate) require_hits: bool,
     /// Run COMMAND in this node's network namespace.

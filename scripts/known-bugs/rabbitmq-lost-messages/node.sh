@@ -14,4 +14,4 @@ END
 # The nodes and rabbitmqctl share the Erlang cookie in HOME.
 export HOME="$PLAYDEAD_WORK" RABBITMQ_NODENAME="rabbit@$1" RABBITMQ_CONFIG_FILE="$PWD/rabbitmq.conf" RABBITMQ_LOGS=-
 export RABBITMQ_MNESIA_BASE="$PWD" RABBITMQ_LOG_BASE="$PWD" RABBITMQ_ENABLED_PLUGINS_FILE="$PWD/plugins"
-"$SERVER" | tee log
+"$SERVER" | sed -u "w log"

@@ -37,7 +37,8 @@ END
   says "listens on 22379, 22380, not on 2379"
   ends 2 playdead dead-process odd --compose . --check odd=etcd
   says "--check NODE=CHECK:PORT"
-  becomes "odd:yes/yes" --compose . --check odd=etcd:22379
+  becomes "odd:yes/unknown" --compose . --check odd=etcd:22379
+  grep -q "not in the same cluster as node a" /run/health.json
 
   echo "user ALL=(root) NOPASSWD: $PLAYDEAD session" >/etc/sudoers
   as_user() { setpriv --reuid user --regid user --init-groups env DOCKER_HOST=tcp://127.0.0.1:2375 PATH=/run/bin playdead "$@"; }

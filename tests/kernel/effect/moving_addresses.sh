@@ -97,6 +97,8 @@ test_one_address_among_several_fails_alone() {
   says 'still reachable at' 'delivered data from its other address 10.0.0.100:80'
 
   hold dead-host 10.0.0.2 --netns n2 --except 10.0.0.100,fd00::100
+  # Otherwise the ping would only wait for the ARP request of the previous one.
+  ip -n n3 neigh flush all
   not ip netns exec n3 ping -qc1 -W0.2 10.0.0.2
   is_served_by n3 n2
   release 0

@@ -316,8 +316,8 @@ fn by_sudo_a_file_that_is_found_can_do_what_its_user_can() {
     home(
         "playdead.toml",
         format!(
-            "[nodes.a]\nnetns = \"{place}\"\nlog = \"{secret}\"\ncheck = {{ command = \"id -un >>check\" }}\n\
-             commands = {{ pause = \"id -un >>pause\", resume = \"id -un >>pause\" }}\n\
+            "[nodes.a]\nnetns = \"{place}\"\nlog = \"{secret}\"\ncheck = {{ command = \"id -un >>check; test ! -e paused\" }}\n\
+             commands = {{ pause = \"id -un >>pause; touch paused\", resume = \"id -un >>pause; rm paused\" }}\n\
              [nodes.b]\nvia = \"sh -c 'id -un >>via'\"\n[nodes.c]\nnetns = \"{place}\"\ncheck = \"etcd\"\nkey = \"{secret}\"\n\
              cert = \"{secret}\"\n"
         ),
@@ -333,7 +333,7 @@ fn by_sudo_a_file_that_is_found_can_do_what_its_user_can() {
     assert!(String::from_utf8_lossy(&refused.stderr).contains("Permission denied"), "{refused:?}");
     let own = std::fs::read_to_string(format!("{}/playdead.toml", user.home)).unwrap();
     home("playdead.toml", own.split("[nodes.b]").next().unwrap().to_owned());
-    home("steps.toml", "[[steps]]\npause = \"a\"\n[[steps]]\nwait.quorum = \"a\"\n".into());
+    home("steps.toml", "[[steps]]\npause = \"a\"\n[[steps]]\nwait.no-quorum = \"a\"\n".into());
     let output = user.sudo(&["run", "steps.toml", "--out", "record"]);
     assert!(output.status.success() && !super::exists(&format!("{}/record/logs/a.log", user.home)), "{output:?}");
     for ran in [who("check"), who("pause")] {

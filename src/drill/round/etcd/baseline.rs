@@ -73,6 +73,7 @@ impl State<'_> {
         // A script that discards its errors hides that its flags conflict with the variables.
         if let Err(first) = &report
             && !execution.context.cancel.is_cancelled()
+            && !error::is_of::<error::Missing>(first)
             && execution.client.withdraw_tls_variables()
         {
             execution.phase("trying again without ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY");

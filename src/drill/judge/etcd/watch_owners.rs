@@ -34,6 +34,9 @@ impl WatchOwners {
     }
 
     pub(in crate::drill) fn are_all_foreign(&self, member: &str, open: &OpenWatches) -> bool {
+        if !open.contains_key(member) {
+            return false;
+        }
         if self.have_moved {
             return self.own == 0 && open.values().sum::<u64>() <= self.total_foreign();
         }
@@ -53,6 +56,11 @@ mod tests {
 
     fn open(counts: &[u64]) -> OpenWatches {
         ["a".into(), "b".into()].into_iter().zip(counts.iter().copied()).collect()
+    }
+
+    #[test]
+    fn a_member_that_has_not_answered_may_have_a_watch_of_the_service() {
+        assert!(!WatchOwners::default().are_all_foreign("b", &open(&[0])));
     }
 
     #[test]

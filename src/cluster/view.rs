@@ -50,6 +50,10 @@ impl View {
         }
     }
 
+    pub(crate) fn is_live_without_quorum(&self) -> bool {
+        self.live() == Some(true) && self.quorum() == Some(false)
+    }
+
     pub(crate) fn able(&self) -> Option<bool> {
         self.able.as_ref().map(PeerReachability::is_enough)
     }

@@ -62,7 +62,7 @@ fn summarize(snapshot: &Snapshot) -> String {
 impl HealthCheck {
     fn of(start: Instant, snapshot: &Snapshot) -> Self {
         let views = &snapshot.views;
-        let isolated = views.iter().filter(|view| view.live() == Some(true) && view.quorum() == Some(false));
+        let isolated = views.iter().filter(|view| view.is_live_without_quorum());
         Self {
             start,
             end: Instant::now(),

@@ -107,7 +107,7 @@ fn negative_test(action: &Action) -> Option<&ClusterTest> {
 }
 
 fn isolated_members(snapshot: &Snapshot) -> BTreeSet<String> {
-    let isolated = snapshot.views.iter().filter(|view| view.live() == Some(true) && view.quorum() == Some(false));
+    let isolated = snapshot.views.iter().filter(|view| view.is_live_without_quorum());
     isolated.map(|view| view.node.clone()).collect()
 }
 

@@ -16,6 +16,7 @@
 mod api;
 mod inject;
 mod shell;
+mod strict;
 
 #[doc(hidden)]
 pub mod error;

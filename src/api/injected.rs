@@ -139,7 +139,7 @@ impl InjectedFault {
     pub fn finish(self) -> Result<FaultOutcome> {
         let mut healed = lock(&self.fault).heal();
         healed.check()?;
-        healed.evidence.assume_closes_are_read();
+        healed.evidence.settle_unread_closes();
         Ok(FaultOutcome { name: self.name(), evidence: healed.evidence })
     }
 }

@@ -22,7 +22,7 @@ use self::selection::Selection;
 use crate::error::{Usage, exit_code, needs_sudo};
 use crate::linux::process::signals::{CTRL_C_CODE, repeat_ctrl_c};
 use crate::ops::NodeFailures;
-use crate::session_server;
+use crate::{session_server, strict};
 
 /// Parses the command line, runs the subcommand and returns its exit code.
 pub fn run() -> ExitCode {
@@ -55,9 +55,15 @@ fn report(error: &Error, is_lab_exec: bool) -> ExitCode {
     code.into()
 }
 
-fn dispatch(Cli { json, verbose, mut verb }: Cli) -> Result<ExitCode> {
+fn dispatch(Cli { json, verbose, strict, mut verb }: Cli) -> Result<ExitCode> {
     if verbose {
         logging::enable();
+    }
+    let is_strict = strict::read_variable()? || strict;
+    match &mut verb {
+        // A drill always needs evidence. Its `--strict` only sets limits.
+        Verb::Drill(args) => args.strict = is_strict,
+        _ => strict::set(is_strict),
     }
     if let Some(args) = verb.fault_args_mut() {
         args.load_peers()?;

@@ -70,6 +70,7 @@ pub(super) fn watch(
 ) -> Result<ExitCode> {
     loop {
         let (rendered, failed) = query()?;
+        let code = rendered.as_ref().map_or(0, |rendered| rendered.code);
         let is_open = match rendered {
             Some(rendered) if json => print_while_read(&render::json(&rendered.document))?,
             Some(rendered) if repeat => redraw(&rendered.text)?,
@@ -77,7 +78,7 @@ pub(super) fn watch(
             None => true,
         };
         if !is_open || !repeat {
-            return all_of(failed).map(|()| ExitCode::SUCCESS);
+            return all_of(failed).map(|()| code.into());
         }
         for failed in failed {
             error(&format!("{failed:#}"));

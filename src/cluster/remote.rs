@@ -13,7 +13,8 @@ use crate::error::{Missing, last_line};
 use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::in_own_session;
 use crate::session::protocol::{Hello, PROTOCOL, Request};
-use crate::session::{Client, sudo};
+use crate::session::{Capability, Client, sudo};
+use crate::strict;
 
 /// Time limit for the login and the first reply.
 pub(crate) const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,6 +46,10 @@ impl Node {
                 "remote playdead {version} uses protocol {protocol}, but playdead {own} uses protocol {PROTOCOL}; \
                  install the same version on both hosts"
             )));
+        }
+        // An older host assumes hits, or overlooks leaks and alarms.
+        if strict::is_on() {
+            session.require(Capability::Strict, timeout)?;
         }
         Ok((session, hello))
     }

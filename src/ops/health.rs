@@ -15,6 +15,7 @@ use crate::cluster::{
 };
 use crate::fault::Members;
 use crate::inject::NetnsTarget;
+use crate::strict;
 
 pub(crate) struct HealthWatch(Checker);
 
@@ -95,17 +96,20 @@ pub(crate) struct QuorumReport {
     /// Describes the deadlock of a StatefulSet, if that is why there is no quorum.
     pub(crate) deadlock: Option<String>,
     pub(crate) has_timed_out: bool,
+    /// Empty unless the check is strict.
+    pub(crate) problems: Vec<String>,
 }
 
 impl QuorumReport {
-    /// Checks once, or for up to `wait` until every voter has a quorum.
+    /// Checks once, or for up to `wait` until the cluster [passes](Snapshot::passes).
     pub(crate) fn poll(
         wait: Option<Duration>,
         check: impl FnMut() -> Result<Snapshot>,
         find_deadlock: impl Fn(&Snapshot) -> Option<String>,
     ) -> Result<Self> {
-        let is_done = |snapshot: &Snapshot| wait.is_none() || snapshot.is_healthy();
+        let is_done = |snapshot: &Snapshot| wait.is_none() || snapshot.passes();
         let snapshot = poll_health(wait.unwrap_or_default(), check, is_done)?;
-        Ok(Self { deadlock: find_deadlock(&snapshot), has_timed_out: !is_done(&snapshot), snapshot })
+        let problems = if strict::is_on() { snapshot.strict_problems() } else { Vec::new() };
+        Ok(Self { problems, deadlock: find_deadlock(&snapshot), has_timed_out: !is_done(&snapshot), snapshot })
     }
 }

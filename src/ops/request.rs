@@ -13,6 +13,7 @@ use crate::fault::{
     deserialize_list, deserialize_peers, parse_list, parse_names_or_peers, time,
 };
 use crate::probe::{Keepalive, Options, Request};
+use crate::strict;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -103,6 +104,13 @@ impl ProbeRequest {
     /// Whether the request is to verify active faults, rather than to probe any peer.
     pub(crate) fn verifies_faults(&self) -> bool {
         self.peers.is_empty() || !self.fault.is_empty()
+    }
+
+    /// A strict probe expects its peers to be alive, unless it has another expectation.
+    pub(crate) fn imply_expectation(&mut self) {
+        if strict::is_on() && !self.verifies_faults() {
+            self.expect.get_or_insert(Expect::Alive);
+        }
     }
 
     pub(crate) fn options(&self) -> Options {

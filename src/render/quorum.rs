@@ -6,13 +6,18 @@ use super::{FORMAT, Rendered, table};
 use crate::cluster::{Live, PeerReachability, Quorum, Snapshot, View};
 use crate::ops::QuorumReport;
 
-pub(crate) fn render(QuorumReport { snapshot, deadlock, has_timed_out }: &QuorumReport) -> Rendered {
+pub(crate) fn render(QuorumReport { snapshot, deadlock, has_timed_out, problems }: &QuorumReport) -> Rendered {
     let mut rendered = Rendered::new(text(snapshot), document(snapshot));
     if let Some(deadlock) = deadlock {
         rendered.text = format!("{}{deadlock}\n", rendered.text);
         rendered.document["deadlock"] = json!(deadlock);
     }
-    if *has_timed_out {
+    if !problems.is_empty() {
+        let result = if *has_timed_out { "timed out" } else { "not healthy" };
+        rendered.text = format!("{}{result}: {}\n", rendered.text, problems.join("; "));
+        rendered.document["problems"] = json!(problems);
+        rendered.code = 3;
+    } else if *has_timed_out {
         rendered.text.push_str("timed out: not every voter has a quorum\n");
         rendered.code = 3;
     }

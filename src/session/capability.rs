@@ -22,6 +22,8 @@ pub(crate) enum Capability {
     /// `--except`, and peers with a /0 prefix.
     Selectors,
     Slow,
+    /// The `strict` request.
+    Strict,
     /// `container`, `pod` and `pid` in requests, and faults without a peer.
     Targets,
     /// `status` and `heal` cover faults that the host cannot parse.
@@ -29,7 +31,7 @@ pub(crate) enum Capability {
 }
 
 impl Capability {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Doctor,
         Self::ExtendedChecks,
         Self::Flap,
@@ -40,6 +42,7 @@ impl Capability {
         Self::Scope,
         Self::Selectors,
         Self::Slow,
+        Self::Strict,
         Self::Targets,
         Self::UnrecognizedFaults,
     ];
@@ -56,6 +59,7 @@ impl Capability {
             Self::Scope => "scope",
             Self::Selectors => "selectors",
             Self::Slow => "slow",
+            Self::Strict => "strict",
             Self::Targets => "targets",
             Self::UnrecognizedFaults => "unrecognized-faults",
         }
@@ -74,6 +78,7 @@ impl Capability {
             Self::Scope => "--scope",
             Self::Selectors => "--except and /0 peers",
             Self::Slow => "slow faults",
+            Self::Strict => "--strict",
             Self::Targets => "containers, pods and pids in a session",
             Self::UnrecognizedFaults => "listing or healing `keep` faults and kinds of later releases",
         }
@@ -104,6 +109,7 @@ pub(super) fn needed_for(request: &Request) -> Option<Capability> {
     match request {
         Request::Doctor => Some(Capability::Doctor),
         Request::Quorum {} => Some(Capability::Quorum),
+        Request::Strict {} => Some(Capability::Strict),
         Request::Prepare(part) => needed_for_fault(part.fault.as_ref()?),
         Request::Capabilities
         | Request::Hello { .. }

@@ -40,6 +40,8 @@ pub(crate) enum Request {
     Quorum {},
     /// Returns the host's version and its additions to the protocol. Release cef9f62 replies with a usage error.
     Capabilities,
+    /// Makes the session strict.
+    Strict {},
     /// Returns the findings of `playdead doctor`.
     Doctor,
     /// One of the other requests in docs/look-up/session.md.

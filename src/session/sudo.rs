@@ -19,8 +19,8 @@ use serde_json::Value;
 
 use super::client::Client;
 use super::engines::RelayRequest;
-use super::protocol::{Notice, Reply};
-use crate::error::{Missing, last_line};
+use super::protocol::{Notice, Reply, Request};
+use crate::error::{Missing, Usage, is_of, last_line};
 use crate::fault::joined;
 use crate::linux::container::EngineEnvironment;
 use crate::linux::process::privilege::has_no_new_privs;
@@ -29,7 +29,7 @@ use crate::linux::process::signals::{WAKE, signal_own_process};
 use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool};
 use crate::linux::thread::lock;
 use crate::mask::mask;
-use crate::shell;
+use crate::{shell, strict};
 
 /// The user chooses how long an operation takes.
 const NO_TIMEOUT: Duration = Duration::MAX;
@@ -75,7 +75,23 @@ impl RootSession {
         let root = Self { client: Mutex::new(client), held };
         // An older playdead rejects this request, and then also those that depend on it.
         let _ = root.call::<IgnoredAny>(&RelayRequest { engines: EngineEnvironment::current() });
+        if strict::is_on() {
+            root.make_strict()?;
+        }
         Ok(Arc::new(root))
+    }
+
+    /// sudo drops the variable, and the sudoers rule allows no option.
+    fn make_strict(&self) -> Result<()> {
+        match self.call::<IgnoredAny>(&Request::Strict {}) {
+            Err(error) if is_of::<Usage>(&error) => {
+                let own = env!("CARGO_PKG_VERSION");
+                bail!(Missing::new(format!(
+                    "sudo runs a playdead that is too old for --strict; install {own} in its place"
+                )))
+            }
+            reply => reply.map(drop),
+        }
     }
 
     /// Delegated calls may differ between versions.
@@ -134,7 +150,10 @@ pub(crate) fn own_command() -> String {
     if let Some(program) = arguments.first_mut().filter(|_| is_in_home) {
         *program = own_path().into();
     }
-    format!("sudo {}", command_line(&arguments, |word| shell::quote(word)))
+    // sudo drops the variable.
+    let has_variable = matches!(strict::read_variable(), Ok(true));
+    let environment = if has_variable { format!("env {}=1 ", strict::VARIABLE) } else { String::new() };
+    format!("sudo {environment}{}", command_line(&arguments, |word| shell::quote(word)))
 }
 
 /// Quotes the words for a shell, with their credentials masked.

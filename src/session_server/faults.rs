@@ -165,7 +165,7 @@ impl Faults {
         let is_replaced = is_replaced(&self.owned[&slot]);
         let mut evidence = if heal { self.heal(&slot)?.evidence } else { self.owned[&slot].evidence()? };
         if heal {
-            evidence.assume_closes_are_read();
+            evidence.settle_unread_closes();
         }
         // Clients also count to learn whether a fault is still active, which one that leaks is.
         let has_ended = evidence.early_ends.iter().any(|end| heal || end.cause != Cause::Leaked);
@@ -202,7 +202,7 @@ impl Faults {
         if request.later || was_reported_pending {
             healed.evidence.count_noticed_closes();
         } else {
-            healed.evidence.assume_closes_are_read();
+            healed.evidence.settle_unread_closes();
         }
 
         let mut reply = request.reply(&slot.name, &healed.evidence, &healed.notes, false);

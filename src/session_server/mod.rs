@@ -36,6 +36,7 @@ use crate::ops::{self, TargetSelector, Targets};
 use crate::session::engines::RelayRequest;
 use crate::session::protocol::{Notice, Request, nanos};
 use crate::session::{Capabilities, sudo};
+use crate::strict;
 
 /// Serves requests until stdin closes. Those without a target act on `selectors`.
 pub(crate) fn run(cluster: &Cluster, selectors: &[TargetSelector], enable_logging: fn()) -> Result<ExitCode> {
@@ -76,6 +77,15 @@ pub(crate) fn run(cluster: &Cluster, selectors: &[TargetSelector], enable_loggin
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The `strict` request.
+fn enable_strict(request: &Map<String, Value>) -> Result<Value> {
+    if let Some(field) = request.keys().find(|field| *field != "do") {
+        bail!(Usage(format!("unknown field {field:?}; a strict request has no fields")));
+    }
+    strict::set(true);
+    Ok(json!({}))
 }
 
 struct Session {
@@ -122,9 +132,9 @@ impl Session {
         if kind.ends_with_caller() {
             self.channel.exit_with_reader()?;
         }
-        // `relay` brings the caller's engine settings, and `capabilities` may precede it. For a container on the
-        // command line, sudo has already allowed root's engine.
-        let sets_engines = matches!(kind, Request::Capabilities | Request::Relay {});
+        // `relay` brings the caller's engine settings, and `capabilities` or `strict` may precede it. For a
+        // container on the command line, sudo has already allowed root's engine.
+        let sets_engines = matches!(kind, Request::Capabilities | Request::Strict {} | Request::Relay {});
         if self.is_restricted && !sets_engines && !matches!(self.home.origin, NetnsSelector::Container(_)) {
             caller::restrict_engines(EngineEnvironment::current());
         }
@@ -148,11 +158,14 @@ impl Session {
                 caller::restrict_engines(engines);
                 Value::Null
             }
+            Request::Strict {} => enable_strict(&request)?,
             Request::Capabilities => json!(Capabilities::own()),
             Request::Doctor => json!(ops::examine(&self.target(selector)?.opened?)?),
             Request::Hello { name } => {
                 let target = self.target(selector)?.opened?;
                 self.home.label = name;
+                // The controller judges, whatever this host's environment says.
+                strict::set(false);
                 json!(scheduled::hello(&target.ns)?)
             }
             Request::Clock => json!(nanos(timer::now()?)),

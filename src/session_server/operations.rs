@@ -83,7 +83,8 @@ impl Operation {
                 let report = ops::verify(no_nodes, SearchTargets::single(target.opened?), &[], &request)?;
                 (probe::render_verdicts(&report), report.errors)
             }
-            Self::Probe(request) => {
+            Self::Probe(mut request) => {
+                request.imply_expectation();
                 (probe::render(&request, &ops::probe(Targets::Local(vec![target.opened?]), &request)?), Vec::new())
             }
         };

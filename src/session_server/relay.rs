@@ -14,6 +14,7 @@ use super::target::take_selector;
 use crate::error::shell_code;
 use crate::session::protocol::Request;
 use crate::session::sudo::RootSession;
+use crate::strict;
 
 /// `sudo` starts the root session. Returns its exit code.
 pub(super) fn run(sudo: Command) -> Result<ExitCode> {
@@ -42,5 +43,10 @@ fn handle(mut request: Map<String, Value>, client: &mut Channel, root: &Arc<Root
         let observer = take_selector(&mut request)?;
         return Ok(json!(quorum::run(request, observer, Some(root))?));
     }
-    root.call(&request)
+    let reply = root.call(&request)?;
+    // This process judges `quorum` itself.
+    if let Some(Request::Strict {}) = kind {
+        strict::set(true);
+    }
+    Ok(reply)
 }

@@ -17,6 +17,7 @@ use crate::id::ProcessId;
 use crate::inject::{NetnsTarget, PlanOptions, Sockets, apply_flap};
 use crate::linux::process;
 use crate::ops::{self, Executor, Injection, PrepareOptions, Prepared, Subject, Targets};
+use crate::strict;
 
 #[derive(Deserialize)]
 #[serde(try_from = "Map<String, Value>")]
@@ -43,7 +44,7 @@ impl TryFrom<Map<String, Value>> for Inject {
 
 /// Without `require-hits`, the client can still set it in `outcome`.
 fn hit_check(requires_hits: Option<bool>) -> HitCheck {
-    HitCheck::required_if(requires_hits.unwrap_or(true))
+    HitCheck::required_if(requires_hits.unwrap_or(true) || strict::is_on())
 }
 
 /// `process:PID` is the client itself. If it has not started the session, its PID may mean another process here.

@@ -97,6 +97,9 @@ pub(crate) struct Cli {
     /// Print tips and details, and log each action to stderr.
     #[arg(short, long, global = true, display_order = 901)]
     pub(crate) verbose: bool,
+    /// Exit with 0 only with evidence; same as `PLAYDEAD_STRICT=1`.
+    #[arg(long, global = true, display_order = 899)]
+    pub(crate) strict: bool,
 
     #[command(subcommand)]
     pub(crate) verb: Verb,

@@ -37,7 +37,7 @@ fn move_subcommand_first(mut args: Vec<OsString>) -> Vec<OsString> {
     while let Some(arg) = args.get(command).and_then(|arg| arg.to_str()) {
         let (name, has_value) = arg.split_once('=').map_or((arg, false), |(name, _)| (name, true));
         command += match name {
-            "--json" | "-v" | "--verbose" => 1,
+            "--json" | "-v" | "--verbose" | "--strict" => 1,
             "--netns" | "--pid" | "--container" | "--pod" | "--node" | "--nodes" | "--compose" | "--kube"
             | "--check" | "--seed" => 2 - usize::from(has_value),
             "flap" if args.get(command + 1).is_some_and(|next| next != "-h" && next != "--help") => {

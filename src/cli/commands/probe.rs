@@ -22,7 +22,8 @@ use crate::render::probe::{render, render_verdicts};
 
 pub(in crate::cli) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result<ExitCode> {
     let Selection { cluster, selectors, .. } = selection;
-    let request = args.request();
+    let mut request = args.request();
+    request.imply_expectation();
     let of_all_faults = !args.peer.is_empty() && request.fault.is_empty();
     let call = ProbeCall { request: request.clone(), from: args.from.clone(), of_all_faults };
     let credentials = Credentials {

@@ -12,6 +12,7 @@ mod identity;
 mod member;
 mod membership;
 mod monitor;
+mod problems;
 mod replication;
 mod role;
 mod snapshot;

@@ -11,7 +11,6 @@ use super::identity::discard_separate_clusters;
 use crate::cluster::check::Answer;
 use crate::cluster::node::Node;
 use crate::cluster::view::View;
-use crate::fault::joined;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Snapshot {
@@ -85,9 +84,14 @@ impl Snapshot {
         self.leading()?.answer.leader.as_deref()
     }
 
-    pub(crate) fn why_no_leader(&self) -> String {
+    /// The leaders that the views with a quorum follow.
+    pub(super) fn named_leaders(&self) -> BTreeSet<&str> {
         let trusted = self.views.iter().filter(|view| view.quorum() == Some(true));
-        let named: BTreeSet<_> = trusted.filter_map(|view| view.answer.leader.as_deref()).collect();
+        trusted.filter_map(|view| view.answer.leader.as_deref()).collect()
+    }
+
+    pub(crate) fn why_no_leader(&self) -> String {
+        let named = self.named_leaders();
         if named.len() > 1 {
             return format!("no known leader (members disagree: {})", Vec::from_iter(named).join(", "));
         }
@@ -122,19 +126,12 @@ impl Snapshot {
         if !through.is_empty() {
             let leader = self.leader().map(|leader| format!("; the leader is {leader}")).unwrap_or_default();
             let term = self.term().map(|term| format!(", term {term}")).unwrap_or_default();
-            return format!("quorum through {through}{leader}{term}{}", self.alarm_suffix());
+            let alarms = self.describe_alarms().map(|alarms| format!("; {alarms}")).unwrap_or_default();
+            return format!("quorum through {through}{leader}{term}{alarms}");
         }
         let voters: Vec<_> = self.views.iter().filter(|view| view.is_voter()).collect();
         let is_certain = !voters.is_empty() && voters.iter().all(|view| view.quorum().is_some());
         if is_certain { "no quorum through any member" } else { "quorum unknown" }.into()
-    }
-
-    fn alarm_suffix(&self) -> String {
-        let alarms: BTreeSet<_> = self.views.iter().flat_map(|view| &view.answer.alarms).collect();
-        if alarms.is_empty() {
-            return String::new();
-        }
-        format!("; the cluster rejects writes (alarm {})", joined(alarms, ", "))
     }
 }
 

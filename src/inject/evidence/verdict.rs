@@ -9,6 +9,7 @@ use super::witness::{UnreadCloses, Witness, Witnesses};
 use crate::fault::{Contact, Ports, ProgramScope, list_at_most};
 use crate::inject::read::counters::Packets;
 use crate::inject::slow::Dropped;
+use crate::strict;
 
 const NO_HITS_ADVICE: &str = "check the peer's address and port, and that the traffic passes through the target \
                               namespace; a fault with --scope lists what the program contacted instead";
@@ -128,8 +129,13 @@ impl FaultEvidence {
     }
 
     /// Counts the unread closes of playdead's callers as hits. For a caller that cannot ask again when its test ends.
-    pub(crate) fn assume_closes_are_read(&mut self) {
-        self.hit_by.extend(self.unread_closes.take_callers());
+    /// A strict process assumes nothing, and counts only the closes that were read.
+    pub(crate) fn settle_unread_closes(&mut self) {
+        if strict::is_on() {
+            self.count_noticed_closes();
+        } else {
+            self.hit_by.extend(self.unread_closes.take_callers());
+        }
     }
 
     /// Counts the closes that programs have noticed since the heal.
@@ -260,8 +266,9 @@ impl From<Witnesses> for FaultEvidence {
 }
 
 impl Verdict {
-    /// Whether a test that ran under the fault must fail.
+    /// Whether a test that ran under the fault must fail. A strict process always requires hits.
     pub(crate) fn fails(self, require_hits: bool) -> bool {
+        let require_hits = require_hits || strict::is_on();
         self == Self::Lost || (require_hits && self != Self::Tested)
     }
 }

@@ -2,12 +2,15 @@
 
 mod text;
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use super::{FORMAT, Rendered};
-use crate::fault::{in_place, joined};
+use crate::fault::{Name, in_place, joined};
 use crate::ops::{self, FaultVerdict, ProbeRequest, VerifyReport};
 use crate::probe::Report;
+use crate::strict;
 
 pub(crate) fn render(request: &ProbeRequest, report: &Report) -> Rendered {
     let text = if request.brief { text::brief(&report.observations) } else { text::render(report) };
@@ -22,9 +25,13 @@ pub(crate) fn render(request: &ProbeRequest, report: &Report) -> Rendered {
 }
 
 pub(crate) fn render_verdicts(VerifyReport { faults, notes, .. }: &VerifyReport) -> Rendered {
+    let mut notes = notes.clone();
+    let unverified = if strict::is_on() { unverified_names(faults) } else { BTreeSet::new() };
+    notes.extend(unverified.iter().map(|name| format!("{name} was not verified, which fails a strict probe")));
     let code = match () {
         () if faults.iter().any(|verdict| verdict.as_expected() == Some(false)) => 3,
         () if faults.iter().any(|verdict| !verdict.not_judged.is_empty()) => 1,
+        () if !unverified.is_empty() => 3,
         () => 0,
     };
     let document = |verdict: &FaultVerdict| {
@@ -36,7 +43,14 @@ pub(crate) fn render_verdicts(VerifyReport { faults, notes, .. }: &VerifyReport)
         document
     };
     let document = json!({ "format": FORMAT, "faults": faults.iter().map(document).collect::<Vec<_>>() });
-    Rendered { code, notes: notes.clone(), ..Rendered::new(joined(faults.iter().map(verdict_text), "\n"), document) }
+    Rendered { code, notes, ..Rendered::new(joined(faults.iter().map(verdict_text), "\n"), document) }
+}
+
+/// A companion only supports another fault, which is verified in its place.
+fn unverified_names(faults: &[FaultVerdict]) -> BTreeSet<Name> {
+    let unverified = faults.iter().filter(|verdict| verdict.as_expected().is_none());
+    let names = unverified.filter_map(|verdict| verdict.status.fault.name.parse::<Name>().ok());
+    names.filter(|name| !name.is_companion()).collect()
 }
 
 fn verdict_text(verdict: &FaultVerdict) -> String {

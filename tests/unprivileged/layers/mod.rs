@@ -6,11 +6,13 @@ mod paths;
 
 use paths::{Found, Source, blank, sources};
 
-/// Each layer, and those of the others that it may use; `error`, `id` and `shell` are for all. `cli` is where all of them meet.
-const LAYERS: [(&str, &[&str]); 23] = [
+/// Each layer, and those of the others that it may use; `error`, `id`, `shell` and `strict` are for all. `cli` is where
+/// all of them meet.
+const LAYERS: [(&str, &[&str]); 24] = [
     ("error", &[]),
     ("id", &[]),
     ("shell", &[]),
+    ("strict", &[]),
     ("mask", &[]),
     ("fault", &[]),
     ("nft", &["fault"]),
@@ -93,7 +95,7 @@ fn a_layer_uses_only_the_layers_before_it() {
             let other = path.words.strip_prefix(&["crate".to_owned()]).and_then(<[_]>::first);
             if let Some((other, _)) = LAYERS.iter().find(|(name, _)| other.is_some_and(|other| other == name))
                 && *other != layer
-                && !["error", "id", "shell"].contains(other)
+                && !["error", "id", "shell", "strict"].contains(other)
                 && !may_use.contains(other)
             {
                 wrong.push(path.shown(&source, &format!("{layer} does not use {other}")));

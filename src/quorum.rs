@@ -14,6 +14,7 @@ use crate::cluster::{
 };
 use crate::error::Usage;
 use crate::inject::NetnsSelector;
+use crate::strict;
 
 /// A builder for the health check of `playdead quorum`, which queries each member from its own namespace. It needs the
 /// feature `quorum`, which the default features include.
@@ -112,21 +113,26 @@ impl<'a> Quorum<'a> {
         Ok(self.poll(None)?)
     }
 
-    /// Blocks until every voter has a quorum.
+    /// Blocks until every voter has a quorum. With `PLAYDEAD_STRICT=1` in the environment, it waits for all that
+    /// `playdead quorum --strict` requires.
     ///
     /// # Errors
     /// Fails like [`status`](Self::status), or if the check cannot detect a quorum. After `limit`, fails with
     /// [`ErrorKind::Failed`](crate::ErrorKind::Failed) and the reason of each member.
     pub fn wait(&self, limit: Duration) -> Result<QuorumStatus> {
         let status = self.poll(Some(limit))?;
-        if status.is_healthy() {
+        if status.snapshot.passes() {
             return Ok(status);
+        }
+        if status.is_healthy() {
+            return Err(anyhow!("not healthy after {limit:?}: {}", status.snapshot.strict_problems().join("; ")).into());
         }
         Err(anyhow!("not every voter has a quorum after {limit:?}: {status}").into())
     }
 
     fn poll(&self, wait: Option<Duration>) -> anyhow::Result<QuorumStatus> {
         anyhow::ensure!(self.timeout.as_millis() > 0, Usage("the timeout must be at least 1ms".into()));
+        strict::follow_variable()?;
         let mut source = self.source.clone();
         match (&mut source, self.kube_context.clone(), self.kube_namespace.clone()) {
             (MemberSource::Kube(kube), context, namespace) => {
@@ -138,7 +144,7 @@ impl<'a> Quorum<'a> {
         let (members, mut notes) = source.read(&self.checks)?;
         let cluster = Cluster::new(members, OtherNames::Rejected);
         notes.extend(validate_members(&cluster, wait.is_some())?);
-        let is_done = |snapshot: &Snapshot| wait.is_none() || snapshot.is_healthy();
+        let is_done = |snapshot: &Snapshot| wait.is_none() || snapshot.passes();
         let snapshot = poll_health(
             wait.unwrap_or_default(),
             || check_health(Evidence::Active, &cluster, &[], self.timeout),

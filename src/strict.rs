@@ -19,6 +19,11 @@ pub(crate) fn set(is_on: bool) {
     IS_ON.store(is_on, Ordering::Relaxed);
 }
 
+/// For the library, which has no flag.
+pub(crate) fn follow_variable() -> Result<(), Usage> {
+    read_variable().map(set)
+}
+
 /// Whether the environment asks for strictness. A mistyped value must not pass for "off".
 pub(crate) fn read_variable() -> Result<bool, Usage> {
     let value = std::env::var_os(VARIABLE).unwrap_or_default();

@@ -15,13 +15,20 @@ use crate::inject::{
     PartitionNamespace,
 };
 use crate::linux::thread::lock;
+use crate::strict;
 
 /// An active fault or partition. Healed when dropped: keep it in a variable (`let _ = …` drops it at once).
+///
+/// With `PLAYDEAD_STRICT=1` in the environment, every fault must last and have hits. If not, [`heal`](Self::heal) and
+/// [`finish`](Self::finish) fail, and dropping it panics. A connection that the fault has closed then counts only if
+/// it is read before the heal.
 #[must_use = "the fault is healed when this is dropped"]
 pub struct InjectedFault {
     fault: Arc<Mutex<FaultHandle<LocalBackend>>>,
     watcher: Option<Watcher>,
     notes: Vec<String>,
+    /// Whether the process is strict, and the fault has had no verdict yet.
+    needs_verdict: bool,
 }
 
 /// The traffic that a fault has matched so far.
@@ -48,14 +55,20 @@ impl InjectedFault {
         flap: Option<FlapSchedule>,
         members: Vec<PartitionNamespace>,
     ) -> Result<Self> {
+        strict::follow_variable().map_err(anyhow::Error::from)?;
         let backend = Box::new(LocalBackend::commit(approved, flap)?);
         let mut fault = FaultHandle::new(backend, FaultContext { members, ..FaultContext::default() });
         if let Err(error) = fault.start_flapping(|_| {}) {
             return Err(fault.roll_back(error).into());
         }
-        let mut injected =
-            Self { notes: Note::texts(&fault.notes()), fault: Arc::new(Mutex::new(fault)), watcher: None };
+        let mut injected = Self {
+            notes: Note::texts(&fault.notes()),
+            fault: Arc::new(Mutex::new(fault)),
+            watcher: None,
+            needs_verdict: false,
+        };
         injected.watcher = Watcher::start(&injected.fault)?;
+        injected.needs_verdict = strict::is_on();
         Ok(injected)
     }
 
@@ -114,6 +127,9 @@ impl InjectedFault {
     /// pod has restarted, or if this process stalled for so long that traffic bypassed the fault. Drop the fault instead
     /// if the test restarts a container on purpose.
     pub fn heal(self) -> Result<()> {
+        if self.needs_verdict {
+            return self.finish().map(drop);
+        }
         let mut fault = lock(&self.fault);
         let healed = fault.remove_rules().clone();
         healed.check()?;
@@ -136,11 +152,21 @@ impl InjectedFault {
     ///
     /// # Errors
     /// Fails if the kernel rejects the removal, or if flapping has failed.
-    pub fn finish(self) -> Result<FaultOutcome> {
+    pub fn finish(mut self) -> Result<FaultOutcome> {
+        self.heal_and_judge()
+    }
+
+    fn heal_and_judge(&mut self) -> Result<FaultOutcome> {
+        let needs_verdict = std::mem::take(&mut self.needs_verdict);
         let mut healed = lock(&self.fault).heal();
         healed.check()?;
         healed.evidence.settle_unread_closes();
-        Ok(FaultOutcome { name: self.name(), evidence: healed.evidence })
+
+        let outcome = FaultOutcome { name: self.name(), evidence: healed.evidence };
+        if needs_verdict {
+            outcome.require_hits()?;
+        }
+        Ok(outcome)
     }
 }
 
@@ -155,7 +181,7 @@ pub struct FaultOutcome {
 impl FaultOutcome {
     /// Returns the number of packets that matched the fault in both directions, or `None` if its counters were gone.
     /// It is 0 if no program met the fault. A connection of this process that the fault has closed counts even if it is
-    /// unread.
+    /// unread, except with `PLAYDEAD_STRICT=1`.
     pub fn hits(&self) -> Option<u64> {
         self.evidence.hits().map(Packets::total)
     }
@@ -210,5 +236,11 @@ impl Drop for InjectedFault {
     fn drop(&mut self) {
         // If healing fails, the fault still ends when its netlink socket closes or its lease expires.
         lock(&self.fault).remove_rules();
+        if self.needs_verdict
+            && !std::thread::panicking()
+            && let Err(error) = self.heal_and_judge()
+        {
+            panic!("{error} ({} is set)", strict::VARIABLE);
+        }
     }
 }

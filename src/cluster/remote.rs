@@ -13,7 +13,7 @@ use crate::error::{Missing, last_line};
 use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::in_own_session;
 use crate::session::protocol::{Hello, PROTOCOL, Request};
-use crate::session::{Capability, Client, sudo};
+use crate::session::{Client, sudo};
 use crate::strict;
 
 /// Time limit for the login and the first reply.
@@ -47,9 +47,9 @@ impl Node {
                  install the same version on both hosts"
             )));
         }
-        // An older host assumes hits, or overlooks leaks and alarms.
+        // This fails on an older host, which assumes hits, or overlooks leaks and alarms.
         if strict::is_on() {
-            session.require(Capability::Strict, timeout)?;
+            session.request::<IgnoredAny>(&Request::Strict {}, timeout)?;
         }
         Ok((session, hello))
     }

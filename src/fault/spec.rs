@@ -183,9 +183,9 @@ pub const HEALTH_CHECK_PORTS: RangeInclusive<u16> = 62_500..=62_999;
 /// How much a fault's holder needs to know about the programs that meet it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HitCheck {
-    /// The fault lasts until it is healed and no process judges it, so its rules record nothing.
+    /// The rules record nothing, as those of older releases do without a lease or a holder.
     Off,
-    /// The fault has a lease and no holder. Its rules record hits, but no process judges them.
+    /// The fault has no holder. Its rules record hits, which only a strict heal judges.
     Recorded,
     /// The verdict is only reported. Where an ACK was pending at the commit, repeated data proves nothing.
     Reported,

@@ -30,12 +30,30 @@ pub(crate) struct HealReport {
     pub(crate) notes: Vec<String>,
     /// Whether something that the user named may still be broken.
     pub(crate) is_incomplete: bool,
+    /// Why a strict heal fails.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) problems: Vec<String>,
     /// Healing continues after an error.
     #[serde(default, with = "crate::error::as_reports")]
     pub(crate) errors: Vec<Error>,
     /// Set if a single namespace was healed. Dropping it waits until the kernel has freed the deleted rules.
     #[serde(skip)]
     pub(crate) socket: Option<Nft>,
+}
+
+impl HealReport {
+    /// For a strict heal: a fault that is gone has left no evidence.
+    pub(crate) fn require_faults(&mut self) {
+        for UnknownName { name, .. } in &self.unknown {
+            self.problems.push(format!("{name} was not active, so nothing shows that it was tested"));
+        }
+        if self.healed.is_empty() && self.problems.is_empty() {
+            self.problems.push(
+                "no fault was healed, so nothing was tested; to clean up, heal without --strict or PLAYDEAD_STRICT"
+                    .into(),
+            );
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -130,6 +148,7 @@ fn heal_local(scope: SearchTargets, request: &HealRequest) -> Result<HealReport>
         unknown: unknown.into_iter().map(|name| UnknownName { name, others_active: local.others_stay }).collect(),
         notes: [elsewhere_notes(&elsewhere), local.notes].concat(),
         is_incomplete: local.peer_stays || (!local.unknown.is_empty() && !elsewhere.is_empty()),
+        problems: Vec::new(),
         errors: local.failed,
         socket,
     })

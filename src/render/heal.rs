@@ -7,10 +7,12 @@ use crate::ops::{FaultLocation, HealReport};
 pub(crate) fn render(report: &HealReport, is_of_all_faults: bool) -> Rendered {
     let line = |healed: &FaultLocation| format!("healed {} {}\n", healed.name, in_place(&healed.shown_place()));
     let has_nothing = report.healed.is_empty() && is_of_all_faults;
+    let mut text = if has_nothing { "nothing to heal\n".to_owned() } else { report.healed.iter().map(line).collect() };
+    text.extend(report.problems.iter().map(|problem| format!("FAILED {problem}\n")));
     Rendered {
-        text: if has_nothing { "nothing to heal\n".into() } else { report.healed.iter().map(line).collect() },
+        text,
         document: document(report),
         notes: report.notes.clone(),
-        code: if report.is_incomplete { 3 } else { 0 },
+        code: if report.is_incomplete || !report.problems.is_empty() { 3 } else { 0 },
     }
 }

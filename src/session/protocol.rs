@@ -42,6 +42,8 @@ pub(crate) enum Request {
     Capabilities,
     /// Makes the session strict.
     Strict {},
+    /// Returns what the kernel knows about each fault, for a strict heal. `ops::EvidenceReport` has the fields.
+    Evidence,
     /// Returns the findings of `playdead doctor`.
     Doctor,
     /// One of the other requests in docs/look-up/session.md.

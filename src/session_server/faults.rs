@@ -105,6 +105,16 @@ impl Faults {
         Ok(healed)
     }
 
+    /// Heals the faults that would end with the session, and returns why their verdicts fail.
+    pub(super) fn judge_held(&mut self) -> Vec<String> {
+        let mut problems = Vec::new();
+        self.owned.heal_selected(
+            |_, fault| fault.backend().is_held_locally(),
+            |slot, healed| problems.extend(healed.evidence.explain(slot.name.as_str())),
+        );
+        problems
+    }
+
     /// When a lease must be checked, or an idle socket is to be closed.
     pub(super) fn next_check(&self) -> Option<Instant> {
         [self.owned.next_check(), self.sockets.next_close()].into_iter().flatten().min()

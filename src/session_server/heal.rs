@@ -7,12 +7,14 @@ use anyhow::{Error, Result};
 use super::faults::{Faults, SessionFault, active_labels, is_replaced, targets};
 use super::keys::Slot;
 use super::target::RequestTarget;
+use crate::cluster::Cluster;
 use crate::error::NotRunning;
 use crate::fault::Name;
 use crate::id::NetnsId;
-use crate::inject::{self, ActiveFault, NetnsTarget, find_active, is_about, may_be_peer};
+use crate::inject::{self, ActiveFault, Backend, EarlyEnd, NetnsTarget, find_active, is_about, may_be_peer};
 use crate::linux::netlink::nft::Nft;
-use crate::ops::{self, DropReport, FaultLocation, HealReport, HealRequest, SearchTargets};
+use crate::ops::{self, DropReport, EvidenceReport, FaultLocation, HealReport, HealRequest, SearchTargets};
+use crate::strict;
 
 pub(super) struct SessionHeal {
     pub(super) report: HealReport,
@@ -27,6 +29,7 @@ pub(super) fn run(faults: &mut Faults, request: &HealRequest, target: RequestTar
         rest: request.clone(),
         healed: Vec::new(),
         early_ends: Vec::new(),
+        problems: Vec::new(),
         has_own_faults: false,
     };
     healing.heal_partitions()?;
@@ -35,6 +38,10 @@ pub(super) fn run(faults: &mut Faults, request: &HealRequest, target: RequestTar
 
     let mut report = healing.heal_others(target)?;
     report.healed.splice(0..0, healing.healed);
+    if strict::is_on() {
+        report.problems.extend(healing.problems);
+        report.require_faults();
+    }
     Ok(SessionHeal { report, early_ends: healing.early_ends })
 }
 
@@ -46,6 +53,8 @@ struct Healing<'a> {
     rest: HealRequest,
     healed: Vec<FaultLocation>,
     early_ends: Vec<(Name, String)>,
+    /// Why the own faults would fail a strict heal.
+    problems: Vec<String>,
     has_own_faults: bool,
 }
 
@@ -105,6 +114,12 @@ impl Healing<'_> {
             return Ok(HealReport::default());
         }
         match target.opened {
+            Ok(opened) if strict::is_on() => {
+                let evidence = EvidenceReport::read(&Cluster::empty(), SearchTargets::single(opened.try_clone()?))?;
+                let mut report = ops::heal(SearchTargets::single(opened), &self.rest)?;
+                evidence.judge(&mut report);
+                Ok(report)
+            }
             Ok(opened) => ops::heal(SearchTargets::single(opened), &self.rest),
             Err(error) if has_stopped(&error, self.has_own_faults) => Ok(HealReport::default()),
             Err(error) => Err(error),
@@ -126,7 +141,12 @@ impl Healing<'_> {
         let was_gone = self.faults.owned().get(slot).is_none_or(|fault| {
             is_replaced(fault) || listed.is_some_and(|listed| !fault.backend().fault().is_listed_as(listed))
         });
-        let evidence = self.faults.heal(slot)?.evidence;
+        let has_expired = self.faults.owned().get(slot).is_some_and(has_expired);
+        let mut evidence = self.faults.heal(slot)?.evidence;
+        if has_expired && strict::is_on() {
+            evidence.early_ends.insert(EarlyEnd::expired_before_heal());
+        }
+        self.problems.extend(evidence.explain(slot.name.as_str()));
         self.has_own_faults = true;
 
         if evidence.packets.is_some() && !was_gone {
@@ -145,6 +165,11 @@ impl Healing<'_> {
     fn selects(&self, name: &Name, listed: Option<&ActiveFault>) -> bool {
         self.names.is_empty() || self.names.iter().any(|text| is_named(text, name, listed, self.names))
     }
+}
+
+/// A flap is meant to finish by itself.
+fn has_expired(fault: &SessionFault) -> bool {
+    fault.backend().has_run_out() && !fault.backend().is_flapping()
 }
 
 /// Where the request means this fault, although a listing of the target's `namespace` may not show it as active.

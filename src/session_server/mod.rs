@@ -14,6 +14,7 @@ mod requests;
 mod scheduled;
 mod target;
 
+use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
@@ -32,11 +33,11 @@ use crate::inject::{NetnsSelector, NetnsTarget};
 use crate::linux::container::EngineEnvironment;
 use crate::linux::process::privilege::is_started_for_other_user;
 use crate::linux::timer;
-use crate::ops::{self, TargetSelector, Targets};
+use crate::ops::{self, EvidenceReport, SearchTargets, TargetSelector, Targets};
 use crate::session::engines::RelayRequest;
 use crate::session::protocol::{Notice, Request, nanos};
 use crate::session::{Capabilities, sudo};
-use crate::strict;
+use crate::{record, strict};
 
 /// Serves requests until stdin closes. Those without a target act on `selectors`.
 pub(crate) fn run(cluster: &Cluster, selectors: &[TargetSelector], enable_logging: fn()) -> Result<ExitCode> {
@@ -76,7 +77,12 @@ pub(crate) fn run(cluster: &Cluster, selectors: &[TargetSelector], enable_loggin
             break;
         }
     }
-    Ok(ExitCode::SUCCESS)
+
+    let problems = if strict::is_on() { session.faults.judge_held() } else { Vec::new() };
+    for problem in &problems {
+        let _ = writeln!(std::io::stderr(), "playdead: {}", record::line(problem));
+    }
+    Ok(if problems.is_empty() { ExitCode::SUCCESS } else { 3.into() })
 }
 
 /// The `strict` request.
@@ -160,11 +166,15 @@ impl Session {
             }
             Request::Strict {} => enable_strict(&request)?,
             Request::Capabilities => json!(Capabilities::own()),
+            Request::Evidence => {
+                let scope = SearchTargets::single(self.target(selector)?.opened?);
+                json!(EvidenceReport::read(&Cluster::empty(), scope)?)
+            }
             Request::Doctor => json!(ops::examine(&self.target(selector)?.opened?)?),
             Request::Hello { name } => {
                 let target = self.target(selector)?.opened?;
                 self.home.label = name;
-                // The controller judges, whatever this host's environment says.
+                // The controller decides, whatever this host's environment says.
                 strict::set(false);
                 json!(scheduled::hello(&target.ns)?)
             }

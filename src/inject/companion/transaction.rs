@@ -10,7 +10,7 @@ use super::super::transaction::{RACE_TIMEOUT, delete_tables, restore, retry_on_r
 use crate::fault::{Name, NetnsFacts, in_place};
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::facts;
-use crate::inject::read::survey::{complete, expired};
+use crate::inject::read::survey::{complete, expired_to_delete};
 use crate::inject::read::tables::search;
 use crate::linux::netlink::nft::Nft;
 use crate::linux::snapshot::Snapshot;
@@ -52,7 +52,7 @@ fn swap(
         let mut batch = Builder::new(plan.facts.loopback);
         let generation = nft.generation()?;
         let old = complete(nft, search(nft, &is_old)?)?;
-        let mut expired = expired(nft)?;
+        let mut expired = expired_to_delete(nft)?;
         expired.retain(|fault| old.iter().all(|replaced| replaced.name != fault.name));
         if !old.is_empty() || !expired.is_empty() {
             batch.only_in(generation);

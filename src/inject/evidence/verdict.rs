@@ -288,6 +288,10 @@ impl EarlyEnd {
         Cause::Expired.with("its lease was cut short")
     }
 
+    pub(crate) fn expired_before_heal() -> Self {
+        Cause::Expired.with("it expired before the heal; make --for longer than the test")
+    }
+
     pub(crate) fn interrupted() -> Self {
         Cause::Interrupted.with("it was healed by a signal or `playdead heal`")
     }

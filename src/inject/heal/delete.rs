@@ -12,7 +12,7 @@ use super::resume::send_answers;
 use crate::fault::joined;
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::read::active::ActiveFault;
-use crate::inject::read::survey::{READ_TIMEOUT, counted, expired};
+use crate::inject::read::survey::{READ_TIMEOUT, counted, expired_to_delete};
 use crate::inject::read::tables::{named_chains, outline};
 use crate::inject::transaction::{RACE_TIMEOUT, delete_tables, own};
 use crate::linux::netlink::nft::{Nft, Unanswered, is_race};
@@ -186,7 +186,7 @@ pub(crate) fn sweep(nft: &Nft) -> Result<()> {
     let mut batch = Builder::new(0);
     // Fail if the ruleset changes meanwhile, because a new fault may have taken an expired fault's name.
     batch.only_in(nft.generation()?);
-    let expired = expired(nft)?;
+    let expired = expired_to_delete(nft)?;
     if expired.is_empty() {
         return Ok(());
     }

@@ -15,7 +15,7 @@ use ipnet::IpNet;
 
 use super::fault_plan::FaultPlan;
 use super::read::active::ActiveFault;
-use super::read::survey::{complete, expired};
+use super::read::survey::{complete, expired_to_delete};
 use super::read::tables::Tables;
 use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, meet};
 use crate::linux::netlink::nft::{Nft, is_race};
@@ -80,7 +80,7 @@ pub(crate) fn make(
         check_replaceable(plan, nft, other, replace)?;
     }
 
-    let mut expired = expired(nft)?;
+    let mut expired = expired_to_delete(nft)?;
     expired.retain(|other| existing.iter().all(|replaced| replaced.name != other.name));
 
     if replace || !existing.is_empty() || !expired.is_empty() {

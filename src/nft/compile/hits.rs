@@ -70,7 +70,12 @@ impl Recorded {
 
     /// `None` if the set records nothing.
     pub fn of_set(set: &Set) -> Option<Self> {
-        Self::ALL.into_iter().find(|event| event.set_names().contains(&set.name))
+        Self::of_name(set.name)
+    }
+
+    /// Like [`of_set`](Self::of_set), for a set that the kernel has listed.
+    pub fn of_name(set: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|event| event.set_names().contains(&set))
     }
 
     /// Whether the rules can record this event.

@@ -16,13 +16,14 @@ use crate::cli::args::CommitArgs;
 use crate::cli::child::Command;
 use crate::cli::{logging, out, privileges, start_time};
 use crate::cluster::Cluster;
-use crate::fault::{HitCheck, Lifetime, Note, time};
-use crate::inject::{Cause, FaultHandle, FlapEvent, HealedFault, Injected, Sockets};
+use crate::fault::{HitCheck, Note, time};
+use crate::inject::{Cause, FaultHandle, FlapEvent, HealedFault, Injected, Sockets, Verdict};
 use crate::linux::process::signals::{Signals, WAKE, is_terminating, signal_own_process};
 use crate::ops::{Credentials, Executor, Injection, PrepareOptions, Prepared, Subject, TargetSelector};
 use crate::render::fault::HeldUntil;
 use crate::render::{self, flap};
 use crate::session::sudo;
+use crate::strict;
 
 pub(super) struct Invocation<'a> {
     pub(super) executor: Executor,
@@ -81,16 +82,24 @@ impl<'a> Invocation<'a> {
 
         let (mut fault, mut signals) = self.inject(HeldUntil::ProcessExits)?;
         if !self.is_held() {
-            return Ok(ExitCode::SUCCESS);
+            return Ok(check_commits(&fault.handle.injected()));
         }
 
         fault.wait(&mut signals);
-        let evidence = self.report_end(&mut fault)?.evidence;
+        let mut evidence = self.report_end(&mut fault)?.evidence;
         out::notes(&Vec::from_iter(evidence.describe_witnesses(&fault.name)));
         if evidence.dropped.is_some() && !self.json {
             self.print(&format!("{} {}\n", fault.name, render::verdict::counts(&evidence)))?;
         }
-        // Without a command there is no test to fail, and healing is the usual end. Only playdead's own failure counts.
+        // Without a command, healing is the usual end.
+        evidence.early_ends.retain(|end| end.cause != Cause::Interrupted);
+        if strict::is_on() && evidence.verdict().fails(true) {
+            if evidence.verdict() == Verdict::Untested {
+                out::warnings(&evidence.explain(&fault.name));
+            }
+            return Ok(3.into());
+        }
+        // There is no test to fail, so only playdead's own failure counts.
         Ok(if evidence.has(Cause::Lapsed) { 3.into() } else { ExitCode::SUCCESS })
     }
 
@@ -106,10 +115,9 @@ impl<'a> Invocation<'a> {
 
     /// COMMAND gets the same verdict with and without `--require-hits`. The commit cannot wait for ACKs with `--at`.
     fn hit_check(&self) -> HitCheck {
-        if self.command.is_some() && self.args.at.is_none() {
+        let can_fail = self.command.is_some() || (self.is_held() && strict::is_on());
+        if can_fail && self.args.at.is_none() {
             HitCheck::Required
-        } else if self.args.lifetime() == Lifetime::Open {
-            HitCheck::Off
         } else if self.is_held() {
             HitCheck::Reported
         } else {
@@ -214,6 +222,18 @@ impl<'a> Invocation<'a> {
             checked => checked?,
         }
         Ok(healed)
+    }
+}
+
+/// A host that the fault has cut off cannot confirm its commit, and so may not have the rules.
+fn check_commits(injected: &Injected) -> ExitCode {
+    let unconfirmed = injected.hosts.iter().find(|host| host.committed_ms.is_none());
+    match unconfirmed {
+        Some(host) if strict::is_on() => {
+            out::error(&format!("{} did not confirm the fault, which --strict requires", host.node));
+            3.into()
+        }
+        _ => ExitCode::SUCCESS,
     }
 }
 

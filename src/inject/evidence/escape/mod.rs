@@ -47,7 +47,7 @@ struct Detector {
 
 /// Where the findings of a detector appear.
 enum Serves {
-    /// No holder runs the detector, so it cannot prevent a false pass.
+    /// No holder runs the detector, so only a strict heal fails on its findings.
     StatusOnly,
     VerdictOnly(Stage),
     Both(Stage),
@@ -121,6 +121,19 @@ impl FaultView<'_> {
             }
         }
         findings
+    }
+
+    /// The escapes among what `status` would report.
+    pub(crate) fn listed_escapes(&self) -> Vec<EarlyEnd> {
+        let mut escapes = Vec::new();
+        for detector in DETECTORS.iter().filter(|detector| detector.serves_status()) {
+            for finding in (detector.run)(self) {
+                if let Finding::Escape(end) = finding {
+                    escapes.push(end);
+                }
+            }
+        }
+        escapes
     }
 
     /// Why the fault must be injected again, for `status`.

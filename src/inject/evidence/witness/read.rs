@@ -99,7 +99,7 @@ pub(super) fn start(
     Ok(ActiveSearch { start, clients, servers })
 }
 
-fn receivers(namespace: &Snapshot, is_wanted: impl Fn(&Served) -> bool) -> Result<Receivers> {
+pub(super) fn receivers(namespace: &Snapshot, is_wanted: impl Fn(&Served) -> bool) -> Result<Receivers> {
     Ok(namespace.endpoints(&Protocol::ALL, is_wanted)?.iter().map(|served| (served.at, served.inode)).collect())
 }
 
@@ -157,7 +157,7 @@ fn age(set: &Set, expires_ms: Option<u64>) -> Duration {
     }
 }
 
-fn add_element(recording: &mut Recording, event: Recorded, key: &[u8], added: Instant) {
+pub(super) fn add_element(recording: &mut Recording, event: Recorded, key: &[u8], added: Instant) {
     match event {
         Recorded::NewFlow => add_earliest(&mut recording.new_flows, key, added),
         Recorded::Outgoing => recording.outgoing.extend(parse_flow(key)),

@@ -1,0 +1,52 @@
+//! Finds the witnesses of a fault whose start this process has not seen. The present sockets stand in for that start.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use anyhow::Result;
+
+use super::judge::{AtEnd, AtStart, Observations, Recording};
+use super::listing::sockets;
+use super::name::Witness;
+use super::read::{add_element, receivers};
+use crate::fault::Fault;
+use crate::inject::evidence::surroundings::Surroundings;
+use crate::inject::plan::facts_of_listed;
+use crate::inject::read::active::ActiveFault;
+use crate::inject::read::facts;
+use crate::inject::read::survey::{Surveyed, elements};
+use crate::linux::netlink::nft::Nft;
+use crate::linux::snapshot::Snapshot;
+use crate::nft::Recorded;
+use crate::nft::encode::{family, parse_set, request_sets};
+
+/// Adds what the fault's tables have recorded, without the times.
+pub(in crate::inject) fn add_listed_tables(recording: &mut Recording, fault: &ActiveFault, nft: &Nft) -> Result<()> {
+    let table = fault.name.table();
+    for set in nft.list(&request_sets(), parse_set)?.iter().filter(|set| set.table == table) {
+        let (Some(event), Some(family)) = (Recorded::of_name(&set.name), family(set.family)) else { continue };
+        for element in elements(nft, family, &table, &set.name)? {
+            add_element(recording, event, &element.key, Instant::now());
+        }
+    }
+    Ok(())
+}
+
+pub(in crate::inject) fn judge_listed(
+    namespace: &Surveyed,
+    fault: &Fault,
+    recording: &Recording,
+) -> Result<BTreeSet<Witness>> {
+    let ns = &namespace.place.ns;
+    let target = Snapshot::of(ns);
+    let facts = facts_of_listed(&target, fault, &facts::read(&target, Some(&namespace.nft))?)?;
+
+    let start = AtStart {
+        sockets: sockets(&Surroundings::new(ns, fault, &facts))?,
+        addresses: target.ips()?.into_iter().collect(),
+        ..AtStart::default()
+    };
+    let end =
+        AtEnd { groups: target.multicast_groups()?, receivers: receivers(&target, |_| true)?, ..AtEnd::default() };
+    Ok(Observations { fault, start: &start, recording, end: &end }.judge_without_history())
+}

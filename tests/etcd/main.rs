@@ -35,6 +35,7 @@ testkit::shell_modules!(
     service_table,
     slow,
     storm_evidence,
+    strict_quorum,
     telemetry,
     through_sudo,
     tls,

@@ -3,3 +3,4 @@
 mod entry_points;
 mod library;
 mod python;
+mod strict;

@@ -1,0 +1,155 @@
+#!/usr/bin/env bash
+# An empty test and a sound one through each entry point, with and without the strict switch. The libraries have the same
+# table in their own tests, and `quorum` in tests/etcd/strict_quorum.sh.
+
+source "$TESTS/kit/src/cluster.sh"
+source "$TESTS/kit/src/echo.sh"
+source "$TESTS/kit/src/sudo.sh"
+
+serve
+nodes 2 'check = "tcp", client-port = 7000'
+# Like ssh, this drops the variable.
+sed 's/netns = "/via = "env -u PLAYDEAD_STRICT ip netns exec /' nodes.toml >remote.toml
+printf '#!/bin/sh\nsleep 0.1\n' >empty
+printf '#!/bin/sh\n! ip netns exec n1 curl -sm 0.5 10.0.0.2:7000\n' >sound
+chmod 755 empty sound
+
+FAULT='dead-host 10.0.0.2 --name f'
+INJECT='{"do":"inject","kind":"dead-host","peers":["10.0.0.2"],"name":"f","netns":"n1"}'
+
+# Each entry point runs the test $1 with the command $p.
+wrapped() { $p $FAULT --netns n1 --privileged -- "./$1"; }
+wrapped_flap() { $p flap $FAULT --down 1m --up 1s --netns n1 --privileged -- "./$1"; }
+wrapped_partition() { $p partition n1 n2 --nodes nodes.toml --privileged -- "./$1"; }
+wrapped_remote() { $p $FAULT --node n1 --nodes remote.toml --privileged -- "./$1"; }
+
+healed() { $p $FAULT --netns n1 && "./$1" && $p heal f --netns n1; }
+healed_lease() { $p $FAULT --netns n1 --for 5m && "./$1" && $p heal --netns n1; }
+healed_after_a_lenient_injection() { playdead $FAULT --netns n1 && "./$1" && $p heal 10.0.0.2 --netns n1; }
+healed_partition() { $p partition n1 n2 --nodes nodes.toml && "./$1" && $p heal --nodes nodes.toml; }
+healed_remote() { $p partition n1 n2 --for 5m --nodes remote.toml && "./$1" && $p heal --nodes remote.toml; }
+
+held() {
+  : >held.out
+  $p $FAULT --netns n1 --hold >held.out &
+  eventually grep -q active held.out
+  "./$1"
+  playdead heal f --netns n1
+  wait $!
+}
+
+in_scenario() {
+  { echo "steps = [{ fault = '$FAULT --node n1' }, { run = './$1' }]" && cat nodes.toml; } >scenario.toml
+  $p run scenario.toml --privileged
+}
+
+# in_session TEST [REQUEST]: returns the session's exit code, or else that which the reply to REQUEST calls for.
+in_session() {
+  : >replies
+  # shellcheck disable=SC2094 # The client waits for the reply.
+  {
+    echo "$INJECT"
+    eventually grep -q name replies
+    "./$1"
+    [ -z "${2:-}" ] || echo "$2"
+  } | $p session >replies || return
+  cat replies
+  return "$(tail -n 1 replies | jq 'if .ok.fails then 3 else .code // .ok.code // 0 end')"
+}
+session_outcome() { in_session "$1" '{"do":"outcome","name":"f","netns":"n1","heal":true,"require-hits":false}'; }
+session_heal() { in_session "$1" '{"do":"heal","names":["f"],"netns":"n1"}'; }
+
+# check_table PREFIX ENTRY_POINT...
+check_table() {
+  local prefix=$1 entry p
+  for entry in "${@:2}"; do
+    p="$prefix $PLAYDEAD"
+    ends 0 "$entry" empty
+    ends 0 "$entry" sound
+    for p in "$prefix $PLAYDEAD --strict" "$prefix env PLAYDEAD_STRICT=1 $PLAYDEAD"; do
+      ends 3 "$entry" empty
+      says 'matched no packets'
+      has_no_rules
+      ends 0 "$entry" sound
+    done
+  done
+}
+
+test_a_command_needs_hits() { check_table '' wrapped; }
+
+test_a_heal_needs_hits() { check_table '' healed; }
+
+# tier: slow
+test_every_other_holder_needs_hits() {
+  check_table '' wrapped_flap wrapped_partition wrapped_remote held in_scenario
+}
+
+# tier: slow
+test_every_other_heal_needs_hits() {
+  check_table '' healed_lease healed_after_a_lenient_injection healed_partition healed_remote
+}
+
+# tier: slow
+test_a_session_needs_hits() { check_table '' in_session session_outcome session_heal; }
+
+# tier: slow
+test_the_switch_survives_the_call_of_sudo() {
+  check_table as_tester healed held in_session session_outcome
+  ends 3 as_tester env PLAYDEAD_STRICT=1 "$PLAYDEAD" $FAULT -- true
+  ends 4 as_tester env PLAYDEAD_STRICT=1 "$PLAYDEAD" lab up
+  says 'sudo env PLAYDEAD_STRICT=1 '
+}
+
+test_a_request_makes_a_session_strict() {
+  local quorum='{"do":"quorum","nodes":"nodes.toml"}'
+  ends 3 as_tester "$PLAYDEAD" session <<<"$quorum"$'\n{"do":"strict","id":1}\n'"$quorum"$'\n'"$INJECT"
+  grep '^{' <<<"$said" | jq -es '.[0].ok.code == 0 and .[1] == {id: 1, ok: {}} and .[2].ok.code == 3'
+  playdead session <<<'{"do":"strict","on":false}' | jq -e '.code == 2'
+}
+
+test_the_variable_is_on_off_or_refused() {
+  for value in 1 true YES; do PLAYDEAD_STRICT=$value ends 3 playdead $FAULT -- true; done
+  for value in '' 0 false; do PLAYDEAD_STRICT=$value ends 0 playdead $FAULT -- true; done
+  PLAYDEAD_STRICT=0 ends 3 playdead $FAULT --strict -- true
+  PLAYDEAD_STRICT=ture ends 2 playdead $FAULT
+  says 'invalid PLAYDEAD_STRICT "ture"'
+  has_no_rules
+}
+
+test_the_variable_sets_the_limits_of_a_drill() {
+  plan() { playdead drill 10.0.0.2:7000 --dry-run "$@" -- true; }
+  [ "$(PLAYDEAD_STRICT=1 plan)" = "$(plan --strict)" ]
+  [ "$(plan)" != "$(plan --strict)" ]
+}
+
+# tier: slow
+test_a_probe_fails_on_what_it_did_not_expect_or_verify() {
+  probe() { playdead probe --netns n1 "$@"; }
+  ends 0 probe 10.0.0.2:7000 --strict
+  ends 0 probe 10.0.0.2:7001
+  ends 3 probe 10.0.0.2:7001 --strict
+  ends 0 probe 10.0.0.2:7001 --strict --expect dead-process
+  playdead session --strict <<<'{"do":"probe","peers":["10.0.0.2:7001"]}' | jq -e '.ok.code == 3'
+
+  playdead $FAULT --netns n1
+  ends 0 probe --strict
+  playdead lossy 10.0.0.2 --loss 10% --name f --netns n1 --replace
+  ends 0 probe
+  ends 3 probe --strict
+  says 'f was not verified'
+}
+
+test_an_old_host_is_an_error_but_is_healed() {
+  printf '%s\n' '#!/bin/sh' 'ip netns exec n1 "$@" | sed -u "s/\"strict\",//"' >old
+  chmod +x old
+  echo 'nodes.n1.via = "./old"' >old.toml
+  ends 4 playdead $FAULT --node n1 --nodes old.toml --for 5m --strict
+  says 'too old for --strict'
+  has_no_rules
+
+  playdead $FAULT --node n1 --nodes old.toml --for 5m
+  ./sound
+  ends 4 playdead heal --nodes old.toml --strict
+  says 'healed f' 'too old for --strict'
+  has_no_rules
+}

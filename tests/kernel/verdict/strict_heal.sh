@@ -1,0 +1,119 @@
+#!/usr/bin/env bash
+# What a strict heal can tell from a fault's tables.
+
+source "$TESTS/kit/src/cluster.sh"
+source "$TESTS/kit/src/echo.sh"
+
+serve
+nodes 2 'check = "tcp", client-port = 7000'
+export PLAYDEAD_STRICT=1
+
+request() { ip netns exec n1 curl -gsm 0.5 "${1:-10.0.0.2}:7000" >/dev/null || true; }
+inject() { playdead dead-host 10.0.0.2 --netns n1 --name f "$@"; }
+
+# heal_fails TEXT [NAME...]
+heal_fails() {
+  ends 3 playdead heal --everywhere "${@:2}"
+  says "$1"
+  has_no_tables
+}
+
+# Connects, sends a keepalive every second, and sends data once the file `send` exists.
+start_idle_client() {
+  spawn 1 client python3 -Ic '
+import os, socket, time
+client = socket.create_connection(("10.0.0.2", 7000))
+client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+for option, value in (socket.TCP_KEEPIDLE, 1), (socket.TCP_KEEPINTVL, 1), (socket.TCP_KEEPCNT, 100):
+    client.setsockopt(socket.IPPROTO_TCP, option, value)
+open("connected", "w").close()
+while not os.path.exists("send"): time.sleep(0.05)
+client.send(b"x")
+open("sent", "w").close()
+time.sleep(1000)'
+  eventually test -e connected
+}
+
+# tier: slow
+test_each_kind_is_judged_in_each_place() {
+  for kind in dead-host dead-process hung-process unreachable 'lossy --loss 100%'; do
+    for place in "${PLACES[@]}"; do
+      for host in 10.0.0.2 '[fd00::2]'; do
+        echo "$kind $host $place"
+        playdead $kind "$host:7000" $place
+        heal_fails 'matched no packets'
+        playdead $kind "$host:7000" $place
+        request "$host"
+        ends 0 playdead heal $place
+        for n in 1 2; do eventually prints_nothing ip netns exec n$n ss -Htn exclude time-wait exclude listening; done
+      done
+    done
+  done
+}
+
+# tier: slow
+test_keepalives_and_health_checks_are_no_hits_but_data_is() {
+  start_idle_client
+  inject
+  eventually status_is '.[0].hits.to.packets > 0'
+  ends 3 playdead quorum --nodes nodes.toml --from n1
+  heal_fails 'no packets that a program caused'
+
+  inject
+  touch send
+  eventually test -e sent
+  ends 0 playdead heal f --netns n1
+}
+
+test_hush_needs_a_server_that_stopped() {
+  playdead hush :7000 --netns n2
+  request
+  heal_fails 'matched no packets'
+
+  start_idle_client
+  playdead hush :7000 --netns n2 --then "$KILL_SERVER"
+  ends 0 playdead heal --netns n2
+}
+
+test_an_expired_fault_fails_even_after_another_injection() {
+  inject --for 1s
+  request
+  eventually status_is '.[0].active == false'
+  playdead dead-process 10.0.0.2:7000 --netns n1 --name other
+  request
+  ends 3 playdead heal --netns n1 --json
+  jq -e '(.healed | length) == 2 and (.problems | length) == 1 and (.problems[0] | test("^f .*expired"))' <<<"$said"
+}
+
+test_a_damaged_or_missing_fault_fails() {
+  inject
+  request
+  ip netns exec n1 nft flush table inet playdead-f
+  heal_fails 'f ended early'
+
+  inject
+  request
+  ip netns exec n1 nft flush ruleset
+  heal_fails 'f was not active' f
+  heal_fails 'no fault was healed'
+}
+
+# tier: slow
+test_a_partition_that_lost_a_share_fails() {
+  sed 's/netns = "/via = "ip netns exec /' nodes.toml >remote.toml
+  for file in nodes.toml remote.toml; do
+    playdead partition n1 n2 --nodes $file --for 5m
+    request
+    ip netns exec n1 nft flush ruleset
+    ends 3 playdead heal --nodes $file
+    says 'only 1 of its 2 namespaces'
+  done
+}
+
+test_only_the_healed_faults_are_judged() {
+  inject
+  playdead dead-host 10.0.0.9 --netns n1 --name unused
+  request
+  ends 0 playdead heal f --netns n1
+  heal_fails 'unused matched no packets'
+}

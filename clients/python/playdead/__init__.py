@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import itertools
 import json
 import os
@@ -17,6 +18,7 @@ from ._errors import Error, MissingProgramError
 from ._process import start
 from ._requests import Flapping, encode, needed_capabilities, nest_flapping
 from ._scope import Contact, Scope, check_scope, runs_in_own_namespace, scope_field, selects_target
+from ._strict import EXIT_UNTESTED, is_strict, judge_at_exit
 from ._targets import ContainerObject, Member, Target, group_members, member_target, split_container, target_of
 from ._values import Duration, Peers, duration_text, flatten, flatten_peers, has_port, peer_text
 from ._verdict import Verdict, aborting_error, check_ending, describe_problems, give_all, unless_success, unwind
@@ -135,6 +137,8 @@ class Session:
 
     `scope` is the default for faults, except for partitions and if the fault or `command` selects a target.
 
+    With PLAYDEAD_STRICT=1 in the environment, every fault requires hits, whatever `require_hits` says.
+
     A forked child cannot use the session of its parent.
     """
 
@@ -143,6 +147,7 @@ class Session:
     ):
         if scope is not None:
             check_scope(scope)
+        self._is_strict = is_strict(command)
         self.require_hits = require_hits
         self.scope = scope
         # pytest's `playdead_scope`, which applies unless the session has its own.
@@ -153,11 +158,18 @@ class Session:
         self._lock = threading.Lock()
         self._last_id = 0
         self._keys = itertools.count(1)
-        self._stderr = tempfile.TemporaryFile("w+")
+        self._stderr = tempfile.TemporaryFile("w+", errors="replace")
         self._command = command
         self._owner = os.getpid()
         self._capabilities: list[str] | None = None
         self._process = start(command, self._stderr)
+        if self._is_strict:
+            try:
+                self.request("strict")
+            except BaseException:
+                self._stop()
+                raise
+            atexit.register(judge_at_exit, self)
 
     def dead_host(self, *peers: _Subject, **options: Unpack[Options]) -> Fault:
         """The machine lost power: silence."""
@@ -303,7 +315,8 @@ class Session:
             "probe", peers=texts, expect=expect, timeout=timeout, established=established, only=only, **target
         )
         if outcome["code"] != 0:
-            raise AssertionError(outcome["text"].rstrip())
+            reasons = outcome["notes"] if self._is_strict else []
+            raise AssertionError("\n".join([outcome["text"].rstrip(), *reasons]))
         document: dict[str, Any] = outcome["document"]
         return document
 
@@ -384,6 +397,7 @@ class Session:
 
     def _commit(self, do: str, fields: dict[str, Any], require_hits: bool) -> Fault:
         """Injects a fault. The session keeps its outcome under the key, even after it is replaced."""
+        require_hits = require_hits or self._is_strict
         request = {**nest_flapping(fields), "key": f"python-{next(self._keys)}"}
         # Repeating a fault with a lease restarts it. Otherwise, healing one fault must not end an identical one.
         may_restart = fields.get("for_") is not None and not any(fault._is_in_with for fault in self._faults)
@@ -435,11 +449,21 @@ class Session:
     def __exit__(self, exc_type: object = None, error: BaseException | None = None, *_: object) -> None:
         if self._is_inherited():
             return
+        was_running = self._process.returncode is None
         try:
             unwind([partial(give_all, self._deferred), *(fault._end for fault in self._faults)], unless_success(error))
         finally:
-            self._process.communicate()
-            self._stderr.close()
+            stderr = self._stop()
+        # Only the session knows the faults of raw requests.
+        if was_running and self._process.returncode == EXIT_UNTESTED and unless_success(error) is None:
+            raise AssertionError(stderr)
+
+    def _stop(self) -> str:
+        """Ends the session process, and returns its standard error."""
+        self._process.communicate()
+        with self._stderr:
+            self._stderr.seek(0)
+            return self._stderr.read().strip()
 
 
 def _to_prefix(address: object) -> str:

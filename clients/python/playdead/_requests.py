@@ -60,6 +60,8 @@ def needed_capabilities(do: str, fields: Mapping[str, Any]) -> dict[str, str]:
         needed["scope"] = "scoped faults"
     if do == "quorum":
         needed["quorum"] = "waiting for a quorum"
+    if do == "strict":
+        needed["strict"] = "PLAYDEAD_STRICT"
     if "key" in fields or do == "outcome":
         needed["outcomes"] = "fault outcomes"
     return needed

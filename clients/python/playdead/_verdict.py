@@ -62,7 +62,7 @@ class Verdict:
         self._has_ended = True
 
         run = run_in_test()
-        can_ask_again = run is not None or self._session._is_in_with
+        can_ask_again = run is not None or self._session._is_in_with or self._session._is_strict
         later = self._require_hits and can_ask_again and self._session._has_capability("later")
         self._healed = self._request(heal=True, later=later)
         if not self._must_defer(self._healed, error):
@@ -97,9 +97,14 @@ class Verdict:
         if outcome["verdict"] == "untested" and error is not None:
             attach_note(error, describe_problems(outcome))
         elif outcome["fails"]:
-            raise AssertionError(f"{describe_problems(outcome)} (pass require_hits=False to allow that)")
+            raise AssertionError(f"{describe_problems(outcome)} ({self._advice()})")
         elif outcome["verdict"] not in ("tested", "untested"):
             warnings.warn(describe_problems(outcome), stacklevel=_depth_of_caller())
+
+    def _advice(self) -> str:
+        if self._require_hits and not self._session._is_strict:
+            return "pass require_hits=False to allow that"
+        return "the session is strict"
 
     def _must_defer(self, outcome: Outcome, error: BaseException | None) -> bool:
         if outcome["verdict"] != "untested" or not outcome["fails"] or self._is_skipped(error):

@@ -21,6 +21,9 @@ func neededCapabilities(fields map[string]any) map[string]string {
 	if fields["do"] == "quorum" {
 		needed["quorum"] = "waiting for a quorum"
 	}
+	if fields["do"] == "strict" {
+		needed["strict"] = "PLAYDEAD_STRICT"
+	}
 	if fields["key"] != nil || fields["do"] == "outcome" {
 		needed["outcomes"] = "fault outcomes"
 	}

@@ -10,6 +10,7 @@ const requireHitsField = "require-hits"
 
 // RequireHits fails the test if no program has hit the fault by its end, or if it ended early. Without it,
 // the test only logs a warning. Outside tests, it makes Fault.Heal or Session.Close return the error.
+// With PLAYDEAD_STRICT=1 in the environment, every fault has this option.
 func RequireHits() Option { return Field(requireHitsField, true) }
 
 // outcome is the session's verdict on a fault. See docs/look-up/session.md.

@@ -66,6 +66,11 @@ func (p *process) stop() error {
 	return p.exitErr
 }
 
+// isUntested reports whether a strict session has stopped while it held a fault without hits.
+func (p *process) isUntested() bool {
+	return p.command.ProcessState.ExitCode() == 3
+}
+
 // environment tells a root session that its client is root too, also under `sudo go test`.
 func environment() []string {
 	if os.Geteuid() != 0 {

@@ -15,14 +15,17 @@ import (
 
 // Session is a `playdead session` child process. It closes when the calling process exits or is killed.
 type Session struct {
-	lock    sync.Mutex
-	process *process
-	output  *json.Decoder
+	lock     sync.Mutex
+	process  *process
+	output   *json.Decoder
+	isStrict bool
 	// capabilities is nil until a request needs one.
 	capabilities map[string]bool
-	// faultsLock guards lastKey, faults and the state of each fault. Take it before lock.
+	// faultsLock guards lastKey, users, faults and the state of each fault. Take it before lock.
 	faultsLock sync.Mutex
 	lastKey    int
+	// users counts the calls of Shared whose tests are still running, if the session is strict.
+	users int
 	// faults holds those without a final outcome, oldest first.
 	faults []*Fault
 }
@@ -51,7 +54,10 @@ func Start() (*Session, error) {
 	if errors.Is(err, exec.ErrNotFound) {
 		err = fmt.Errorf("%w; the Go package does not include the binary, so install it or add its directory to PATH", err)
 	}
-	return s, err
+	if err != nil {
+		return nil, err
+	}
+	return sendStrict(s)
 }
 
 // StartCommand starts a session with a command that runs `playdead session`, such as `docker run -i ...`, and waits
@@ -67,15 +73,19 @@ func StartCommand(program string, arguments ...string) (*Session, error) {
 		}
 		return nil, err
 	}
-	return s, nil
+	return sendStrict(s)
 }
 
 func launch(program string, arguments ...string) (*Session, error) {
+	strict, err := isStrict(arguments)
+	if err != nil {
+		return nil, err
+	}
 	process, err := startProcess(program, arguments...)
 	if err != nil {
 		return nil, err
 	}
-	return &Session{process: process, output: json.NewDecoder(process.output)}, nil
+	return &Session{process: process, output: json.NewDecoder(process.output), isStrict: strict}, nil
 }
 
 // Close stops the session and heals its faults, except those injected with For. It returns the errors that Heal would
@@ -87,6 +97,9 @@ func (s *Session) Close() error {
 	err := s.process.stop()
 	if failure != nil {
 		return failure
+	}
+	if s.process.isUntested() {
+		return fmt.Errorf("%w: %s", err, s.process.stderr)
 	}
 	return err
 }
@@ -201,9 +214,16 @@ func (f *Fault) Renew(limit time.Duration) error {
 
 // Heal removes the fault. It does nothing if the fault is already gone. It returns an error if playdead failed to keep
 // the fault active. See also RequireHits.
+//
+// In a strict session, a fault that has only closed connections which the program has not read yet is judged by Close.
 func (f *Fault) Heal() error {
 	f.session.faultsLock.Lock()
 	defer f.session.faultsLock.Unlock()
+	if f.session.isStrict {
+		if err := f.heal(true); err != nil || f.healed.Pending {
+			return err
+		}
+	}
 	if err := f.finish(false); err != nil {
 		return err
 	}

@@ -207,6 +207,9 @@ func Shared(t testing.TB) *Session {
 	t.Helper()
 	start.Do(func() { shared, startErr = Start() })
 	check(t, startErr)
+	if shared.isStrict {
+		shared.judgeAfterTests(t)
+	}
 	return shared
 }
 

@@ -12,8 +12,12 @@ func Connect(t testing.TB, program string, arguments ...string) *Session {
 	check(t, err)
 	t.Cleanup(func() {
 		t.Helper()
-		verdict{failure: session.endFaults()}.report(t)
-		session.Close()
+		failure := session.endFaults()
+		// Only the session knows the faults of raw requests.
+		if err := session.Close(); failure == nil && session.process.isUntested() {
+			failure = err
+		}
+		verdict{failure: failure}.report(t)
 	})
 	return session
 }

@@ -160,3 +160,18 @@ fn empty_or_ignored_options_never_widen_a_fault_or_a_heal() {
     let status = hosts.done("x", &format!("--netns {} status", hosts.ns("a")));
     assert!(status.contains("10.97.0.9:27017, 10.97.0.10:27017") && count_faults(&status) == 1, "{status}");
 }
+
+#[test]
+fn a_strict_heal_fails_unless_the_fault_was_tested() {
+    let hosts = Hosts::up();
+    hosts.write("empty/playbook.yml", include_str!("ansible_strict.yml"));
+    let command = "ansible-playbook -i inventory.ini -M ../playdead/clients/ansible/library playbook.yml";
+    let (code, output) = run(&hosts, command);
+    assert_eq!(code, 0, "{output}");
+    assert_eq!(hosts.listed("a"), "");
+
+    // The response of release 0.5.0.
+    hosts.pretend("a", "echo \"playdead: unexpected argument '--strict' found\" >&2\nexit 2\n");
+    let (code, output) = run(&hosts, &format!("ansible etcd1 {MODULE} -a 'state=healed strict=true'"));
+    assert!(code != 0 && output.contains("too old for strict"), "{output}");
+}

@@ -78,6 +78,13 @@ options:
     description: Allow a fault that blocks Ansible's own connection.
     type: bool
     default: false
+  strict:
+    description:
+      - With C(state=healed), heal and then fail if a fault had no hits, had expired, was damaged or does not exist.
+      - Set it on the task that injects the fault too. C(PLAYDEAD_STRICT=1) in C(environment) also turns it on.
+      - Needs playdead 0.6 or later.
+    type: bool
+    default: false
 """
 
 EXAMPLES = r"""
@@ -136,6 +143,7 @@ OPTIONS = {
 LIFECYCLE_OPTIONS = ("for", "replace", "allow_lockout")
 # Not those of other network namespaces of the host.
 HERE = ["--netns", "/proc/self/ns/net"]
+EXIT_UNTESTED = 3
 EXIT_NOT_PERMITTED = 4
 
 
@@ -145,6 +153,12 @@ def become_hint(program: str) -> str:
         "the playdead module must run as root: set `become: true` or pass --become. Ansible needs full sudo access; "
         f"the sudoers rule `{user} ALL=(root) NOPASSWD: {os.path.realpath(program)} session` is not enough"
     )
+
+
+def is_strict(module: AnsibleModule) -> bool:
+    """playdead itself rejects an invalid value of the variable."""
+    value = os.environ.get("PLAYDEAD_STRICT", "")
+    return module.params["strict"] or value.lower() not in ("", "0", "false", "no", "off")
 
 
 def typed(option, value):
@@ -196,6 +210,7 @@ def main():
             state={"choices": ["active", "healed"], "default": "active"},
             kind={"choices": KINDS},
             peers={"type": "raw"},
+            strict=FLAG,
         ),
         required_if=[("state", "active", ("kind", "peers"))],
         supports_check_mode=True,
@@ -209,27 +224,39 @@ def main():
             "run `playdead slow` in an async task, or with remote nodes from the controller"
         )
     program = module.get_bin_path("playdead", required=True)
+    strict = is_strict(module)
 
-    def playdead(*words):
-        code, document, said = module.run_command([program, "--json"] + list(words))
+    def playdead(*words, **result_if_untested):
+        code, document, said = module.run_command([program, "--json"] + typed("strict", strict) + list(words))
         lines = said.splitlines()
         if code == EXIT_NOT_PERMITTED and os.geteuid() != 0:
             module.fail_json(msg=become_hint(program), rc=code, stderr=said)
+        if code and "unexpected argument '--strict'" in said:
+            module.fail_json(msg=f"{program} is too old for strict; install playdead 0.6 or later", rc=code)
+        if code == EXIT_UNTESTED and strict:
+            problems = json.loads(document or "{}").get("problems", [])
+            module.fail_json(msg="; ".join(problems + lines), rc=code, **result_if_untested)
         if code:
             module.fail_json(msg=said.strip() or "playdead failed", rc=code)
         for note in lines:
             module.warn(note)
         return json.loads(document)
 
-    active = {fault["name"]: fault["kind"] for fault in playdead("status", *HERE)["faults"] if fault["active"]}
+    faults = playdead("status", *HERE)["faults"]
+    active = {fault["name"]: fault["kind"] for fault in faults if fault["active"]}
     if given["state"] == "healed":
         check_heal_options(module)
+        # A strict heal must also judge the faults that have expired.
+        candidates = {fault["name"]: fault["kind"] for fault in faults} if strict else active
         if given["name"] is None:
-            healed = [name for name, kind in active.items() if given["kind"] in (None, kind)]
+            healed = [name for name, kind in candidates.items() if given["kind"] in (None, kind)]
         else:
-            healed = [name for name in active if name == given["name"]]
+            healed = [name for name in candidates if name == given["name"]]
         if healed and not module.check_mode:
-            playdead("heal", *(healed + HERE + typed("at", given["at"])))
+            playdead("heal", *(healed + HERE + typed("at", given["at"])), changed=True, healed=healed)
+        elif strict and not module.check_mode:
+            wanted = f"fault named {given['name']}" if given["name"] else f"{given['kind'] or 'active'} fault"
+            module.fail_json(msg=f"there is no {wanted} to heal, so nothing was tested", rc=EXIT_UNTESTED, healed=[])
         module.exit_json(changed=bool(healed), healed=healed)
 
     words = [given["kind"]] + peers

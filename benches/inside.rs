@@ -32,7 +32,7 @@ fn fault(count: u32) -> Fault {
         lifetime: Lifetime::Open,
         since: "2026-11-30T00:00:00Z".into(),
         scope: None,
-        hit_check: playdead::fault::HitCheck::Off,
+        hit_check: playdead::fault::HitCheck::Recorded,
         members: Vec::new(),
         macs: MacAddresses::default(),
         partition: None,

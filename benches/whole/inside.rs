@@ -46,7 +46,7 @@ fn fault(lifetime: Lifetime) -> Result<Fault> {
         lifetime,
         since,
         scope: None,
-        hit_check: playdead::fault::HitCheck::Off,
+        hit_check: playdead::fault::HitCheck::Recorded,
         members: Vec::new(),
         macs: playdead::fault::MacAddresses::default(),
         partition: None,

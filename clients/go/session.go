@@ -215,15 +215,10 @@ func (f *Fault) Renew(limit time.Duration) error {
 // Heal removes the fault. It does nothing if the fault is already gone. It returns an error if playdead failed to keep
 // the fault active. See also RequireHits.
 //
-// In a strict session, a fault that has only closed connections which the program has not read yet is judged by Close.
+// In a strict session, a connection that the fault has closed counts only if the program reads it before Heal.
 func (f *Fault) Heal() error {
 	f.session.faultsLock.Lock()
 	defer f.session.faultsLock.Unlock()
-	if f.session.isStrict {
-		if err := f.heal(true); err != nil || f.healed.Pending {
-			return err
-		}
-	}
 	if err := f.finish(false); err != nil {
 		return err
 	}

@@ -104,20 +104,24 @@ var strictEndings = map[string]func(c strictCase){
 		c.work()
 		c.must(session.Close())
 	},
-	"read after plain Heal": func(c strictCase) {
+	"read before plain Heal": func(c strictCase) {
 		peer, read := c.idleConnection()
-		c.must(c.inject(c.connect(), peer).Heal())
+		session := startSession(c)
+		defer session.Close()
+		fault := c.inject(session, peer)
 		read()
+		c.must(fault.Heal())
 	},
 	"never healed in Shared": func(c strictCase) {
 		c.inject(playdead.Shared(c), discard)
 		c.Run("", func(t *testing.T) { playdead.Shared(t) })
 		c.work()
 	},
-	"read after Heal in Shared": func(c strictCase) {
+	"read before Heal in Shared": func(c strictCase) {
 		peer, read := c.idleConnection()
-		c.must(c.inject(playdead.Shared(c), peer).Heal())
+		fault := c.inject(playdead.Shared(c), peer)
 		read()
+		c.must(fault.Heal())
 	},
 	"raw request": func(c strictCase) {
 		c.must(c.connect().Request(map[string]any{"do": "inject", "kind": "dead-host", "peers": []string{discard}}, nil))

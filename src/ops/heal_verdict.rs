@@ -10,9 +10,12 @@ use super::heal::HealReport;
 use super::targets::SearchTargets;
 use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
 use crate::fault::{Name, PartitionExtent};
-use crate::inject::{FaultEvidence, FaultView, Listing, ShareCount, faults_of, listed_evidence};
+use crate::inject::{FaultEvidence, FaultView, Listing, ShareCount, Verdict, faults_of, listed_evidence};
 use crate::linux::thread::at_once;
 use crate::session::protocol::Request;
+
+const ONLY_TRAFFIC_COUNTS: &str =
+    "heal cannot see a client that only reads a close or times out on keepalives; wrap such a test with `-- COMMAND`";
 
 /// What the kernels know about the faults of a search. It is also the reply to [`Request::Evidence`].
 #[derive(Default, Serialize, Deserialize)]
@@ -88,6 +91,9 @@ impl EvidenceReport {
             if let Some(part) = self.parts.iter().find(|part| part.name == healed.name && part.place == healed.place) {
                 evidence.add(part.evidence.clone());
             }
+        }
+        if faults.values().any(|evidence| evidence.verdict() == Verdict::Untested && evidence.packets.is_some()) {
+            report.notes.push(ONLY_TRAFFIC_COUNTS.into());
         }
         for (name, evidence) in faults {
             report.problems.extend(evidence.explain(name.as_str()));

@@ -162,6 +162,8 @@ impl Session {
                 let RelayRequest { engines } = parse(request)?;
                 self.channel.leave_engines_to_client();
                 caller::restrict_engines(engines);
+                // The caller decides, whatever root's environment says.
+                strict::set(false);
                 Value::Null
             }
             Request::Strict {} => enable_strict(&request)?,

@@ -63,7 +63,7 @@ test_an_alarm_fails() {
 # tier: slow
 test_the_connections_of_etcd_to_itself_are_no_hits() {
   start_cluster 1
-  for fault in 'dead-process :2379' 'hung-process :2379' 'dead-host :2379' dead-host; do
+  for fault in 'dead-process :2379' 'hung-process :2379' 'dead-host :2379' 'dead-host 10.0.0.1'; do
     sleep 1
     playdead $fault --netns n1
     sleep 2

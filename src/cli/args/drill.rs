@@ -12,6 +12,7 @@ use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::drill_lab::{DrillLabArgs, ETCD};
 use super::list::{List, ListParser, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
+use super::strict;
 use crate::drill::{DrillKind, Judge, Pattern, Plan, Request};
 use crate::error::Usage;
 use crate::fault::time::duration;
@@ -42,6 +43,7 @@ your own cluster. long-outage and restore need the private lab. The start rounds
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
 #[command(after_help = EXAMPLES)]
+#[command(mut_args(strict::described(strict::DRILL)))]
 pub(crate) struct DrillArgs {
     /// Server that appears to fail, as HOST:PORT.
     ///
@@ -96,11 +98,8 @@ pub(crate) struct DrillArgs {
     /// With --etcd, the fault lasts this long even if the round has already failed.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) down: Option<Duration>,
-    /// Also fail a hang of more than 15s, and errors that keep returning.
-    ///
-    /// Sets --notice-within to 15s, or to --down if that is shorter. It does not require a failover; use --max-gap for
-    /// that. --etcd is always strict.
-    #[arg(long)]
+    /// The global `--strict`, or its variable.
+    #[arg(skip)]
     pub(crate) strict: bool,
     /// Fail a round if the client's first error takes longer than this.
     ///

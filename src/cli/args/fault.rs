@@ -12,6 +12,7 @@ use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::list::{List, ListParser, entries};
 use super::peers_file;
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
+use super::strict;
 use crate::error::Usage;
 use crate::fault::time::{duration, pause};
 use crate::fault::{
@@ -187,6 +188,7 @@ impl FaultArgs {
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = None)]
+#[command(mut_args(strict::described(strict::FAULT)))]
 pub(crate) struct CommitArgs {
     /// Heal after this long (e.g. 500ms, 30s, 2m).
     ///

@@ -25,6 +25,7 @@ mod scope;
 mod separator;
 mod slow;
 mod storm;
+mod strict;
 mod suggest;
 mod synonyms;
 
@@ -97,8 +98,7 @@ pub(crate) struct Cli {
     /// Print tips and details, and log each action to stderr.
     #[arg(short, long, global = true, display_order = 901)]
     pub(crate) verbose: bool,
-    /// Exit with 0 only with evidence; same as `PLAYDEAD_STRICT=1`.
-    #[arg(long, global = true, display_order = 899)]
+    #[arg(long, global = true, display_order = 899, help = strict::GENERAL)]
     pub(crate) strict: bool,
 
     #[command(subcommand)]
@@ -503,6 +503,7 @@ impl Verb {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_args(strict::described(strict::HEAL)))]
 pub(crate) struct HealArgs {
     /// Fault names or peers to heal [default: all faults].
     ///

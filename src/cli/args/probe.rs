@@ -8,6 +8,7 @@ use clap::Parser;
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::list::{List, ListParser, entries};
+use super::strict;
 use crate::fault::symptoms::observation::Probe;
 use crate::fault::symptoms::signature::Expect;
 use crate::fault::time::{duration, pause};
@@ -30,6 +31,7 @@ const ONLY_HELP: &str = "Run only these probes, separated by commas.
 
 // Arguments of `playdead probe`.
 #[derive(Debug, Clone, Parser)]
+#[command(mut_args(strict::described(strict::PROBE)))]
 pub(crate) struct ProbeArgs {
     /// Peers to probe [default: the peers of all active faults].
     ///

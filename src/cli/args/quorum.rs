@@ -5,10 +5,12 @@ use std::time::Duration;
 use super::common::{PlaceArgs, TlsArgs};
 use super::lab::lab_name;
 use super::list::{List, ListParser};
+use super::strict;
 use crate::fault::time::duration;
 use crate::fault::{PeerSpec, parse_peers};
 
 #[derive(Debug, Clone, clap::Args)]
+#[command(mut_args(strict::described(strict::QUORUM)))]
 pub(crate) struct QuorumArgs {
     /// Discover the members from this etcd endpoint.
     ///

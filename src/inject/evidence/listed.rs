@@ -14,9 +14,13 @@ use crate::inject::read::survey::{Surveyed, counted};
 /// Call this before the heal, which erases the evidence.
 pub(crate) fn listed_evidence(namespace: &Surveyed, fault: &ActiveFault) -> FaultEvidence {
     if let Some(defect) = find_defect(namespace, fault) {
-        return FaultEvidence { early_ends: [defect].into(), ..FaultEvidence::default() };
+        return ended(defect);
     }
     read_hits(namespace, fault).unwrap_or_else(|error| FaultEvidence::unverified(&error))
+}
+
+fn ended(end: EarlyEnd) -> FaultEvidence {
+    FaultEvidence { early_ends: [end].into(), ..FaultEvidence::default() }
 }
 
 fn find_defect(namespace: &Surveyed, fault: &ActiveFault) -> Option<EarlyEnd> {
@@ -29,7 +33,7 @@ fn find_defect(namespace: &Surveyed, fault: &ActiveFault) -> Option<EarlyEnd> {
 fn read_hits(namespace: &Surveyed, listed: &ActiveFault) -> Result<FaultEvidence> {
     // Raw counts include keepalives and health checks, so they prove nothing.
     let (Some(fault), Some(_)) = (listed.fault(), listed.checks) else {
-        anyhow::bail!("another version of playdead injected it, and its hits are unknown");
+        return Ok(ended(Cause::Unverified.with("another version of playdead injected it, so its hits are unknown")));
     };
 
     let mut packets = listed.hits().without_checks();

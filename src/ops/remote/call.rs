@@ -12,6 +12,7 @@ use crate::fault::Name;
 use crate::linux::thread::at_once;
 use crate::ops::request::{HealRequest, ProbeRequest, RenewRequest};
 use crate::session::{Capability, REPLY_TIMEOUT};
+use crate::strict;
 
 #[derive(Serialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
@@ -48,6 +49,9 @@ pub(crate) fn call<D: DeserializeOwned>(
 
 fn exchange<D: DeserializeOwned>(node: &Node, operation: &Operation, timeout: Duration) -> Result<SessionReport<D>> {
     let mut session = node.open_public_session(LOGIN_TIMEOUT)?;
+    if strict::is_on() && matches!(operation, Operation::Probe(_)) {
+        session.require(Capability::Strict, REPLY_TIMEOUT)?;
+    }
     let mut report: SessionReport<D> = session.call(operation, timeout)?;
     // An old host reports success while a fault that it overlooks stays active.
     if matches!(operation, Operation::Heal(_) | Operation::Status {})

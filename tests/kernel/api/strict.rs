@@ -33,7 +33,8 @@ fn every_ending_needs_hits() {
 #[test]
 #[ignore = "the child process of the test above"]
 fn holder() {
-    let (Ok(test), Ok(ending)) = (std::env::var("STRICT_TEST"), std::env::var("STRICT_ENDING")) else { return };
+    let test = std::env::var("STRICT_TEST").unwrap();
+    let ending = std::env::var("STRICT_ENDING").unwrap();
     let listener = TcpListener::bind("127.0.0.1:7000").unwrap();
     let mut idle = TcpStream::connect("127.0.0.1:7000").unwrap();
     let _accepted = listener.accept().unwrap();

@@ -42,7 +42,7 @@ fn rules(segment: &Segment, lifetime: Lifetime) -> Ruleset {
         lifetime,
         since: "2026-11-30T00:00:00Z".into(),
         scope: None,
-        hit_check: if lifetime == Lifetime::Open { HitCheck::Off } else { HitCheck::Reported },
+        hit_check: HitCheck::Recorded,
         members: Vec::new(),
         macs: playdead::fault::MacAddresses::default(),
         partition: None,

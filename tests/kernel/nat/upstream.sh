@@ -479,3 +479,15 @@ test_a_fault_on_a_local_process_adds_no_rules_on_the_node() {
   playdead dead-process 127.0.0.1:8080 --netns n3
   node_is_clean
 }
+
+# tier: slow
+test_a_strict_heal_counts_the_hits_through_a_service() {
+  node routed
+  publish
+  playdead dead-process 10.0.0.3:8080 --netns n1
+  ends 3 playdead heal --netns n1 --strict
+  playdead dead-process 10.0.0.3:8080 --netns n1
+  service 1
+  ends 0 playdead heal --everywhere --strict
+  node_is_clean
+}

@@ -84,19 +84,15 @@ fn loading_the_text_is_the_same_as_applying_for_every_kind_at_every_place() {
 
 /// A held fault's tables have an owner; loaded by hand they would go with nft.
 #[test]
-fn only_the_text_of_a_held_fault_has_an_owner_and_records_hits() {
+fn only_the_text_of_a_held_fault_has_an_owner() {
     let segment = Segment::new();
     let fault = "dead-process 10.99.0.2:2379 [fd99::2]:2379";
     let text = segment.playdead(At::Client, &format!("{fault} --hold --dry-run"));
     let free: Vec<_> = text.lines().filter(|line| !line.contains("flags owner")).collect();
     assert_eq!(text.lines().count() - free.len(), text.matches("table ").count(), "{text}");
     let unheld = segment.playdead(At::Client, &format!("{fault} --dry-run"));
-    assert!(text.contains("chain record") && !unheld.contains("chain record") && !unheld.contains("flags owner"));
-    // Recording changes only the rules that count.
-    let free = timeless(&free.join("\n"));
-    for line in timeless(&unheld).lines().filter(|line| !line.contains("counter name")) {
-        assert!(free.lines().any(|held| held == line), "{line}");
-    }
+    assert!(unheld.contains("chain record"));
+    assert_eq!(timeless(&free.join("\n")).trim(), timeless(&unheld).trim());
     let _held = segment.hold(At::Client, &format!("{fault} --hold"));
     let listed = segment.listed(At::Client);
     assert_eq!(listed.matches("flags owner").count(), listed.matches("table ").count(), "{listed}");

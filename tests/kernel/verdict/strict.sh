@@ -7,6 +7,8 @@ source "$TESTS/kit/src/echo.sh"
 source "$TESTS/kit/src/sudo.sh"
 
 serve
+# A short test that waits for an earlier test's ARP request would match no packet.
+ip -n n1 neigh replace 10.0.0.2 dev eth0 lladdr "$(ip netns exec n2 cat /sys/class/net/eth0/address)"
 nodes 2 'check = "tcp", client-port = 7000'
 # Like ssh, this drops the variable.
 sed 's/netns = "/via = "env -u PLAYDEAD_STRICT ip netns exec /' nodes.toml >remote.toml
@@ -39,7 +41,7 @@ held() {
 }
 
 in_scenario() {
-  { echo "steps = [{ fault = '$FAULT --node n1' }, { run = './$1' }]" && cat nodes.toml; } >scenario.toml
+  { echo "steps = [{ fault = '$FAULT --node n1' }, { run.command = './$1' }]" && cat nodes.toml; } >scenario.toml
   $p run scenario.toml --privileged
 }
 
@@ -117,9 +119,11 @@ test_the_variable_is_on_off_or_refused() {
 }
 
 test_the_variable_sets_the_limits_of_a_drill() {
-  plan() { playdead drill 10.0.0.2:7000 --dry-run "$@" -- true; }
-  [ "$(PLAYDEAD_STRICT=1 plan)" = "$(plan --strict)" ]
-  [ "$(plan)" != "$(plan --strict)" ]
+  plan() { playdead drill 10.0.0.2:7000 --dry-run "$@" -- true | grep ^from; }
+  plan >lenient
+  plan --strict >strict
+  PLAYDEAD_STRICT=1 plan | diff strict -
+  not diff lenient strict
 }
 
 # tier: slow
@@ -133,7 +137,7 @@ test_a_probe_fails_on_what_it_did_not_expect_or_verify() {
 
   playdead $FAULT --netns n1
   ends 0 probe --strict
-  playdead lossy 10.0.0.2 --loss 10% --name f --netns n1 --replace
+  playdead lossy 10.0.0.2 --percent 10 --name f --netns n1 --replace
   ends 0 probe
   ends 3 probe --strict
   says 'f was not verified'
@@ -142,7 +146,10 @@ test_a_probe_fails_on_what_it_did_not_expect_or_verify() {
 test_an_old_host_is_an_error_but_is_healed() {
   printf '%s\n' '#!/bin/sh' 'ip netns exec n1 "$@" | sed -u "s/\"strict\",//"' >old
   chmod +x old
-  echo 'nodes.n1.via = "./old"' >old.toml
+  echo 'nodes.n1 = { via = "./old", addresses = ["10.0.0.1"], check = "etcd" }' >old.toml
+  ends 3 playdead quorum --nodes old.toml --strict
+  says 'too old for --strict'
+  ends 4 playdead probe 10.0.0.2:7000 --node n1 --nodes old.toml --strict
   ends 4 playdead $FAULT --node n1 --nodes old.toml --for 5m --strict
   says 'too old for --strict'
   has_no_rules

@@ -36,7 +36,7 @@ time.sleep(1000)'
 
 # tier: slow
 test_each_kind_is_judged_in_each_place() {
-  for kind in dead-host dead-process hung-process unreachable 'lossy --loss 100%'; do
+  for kind in dead-host dead-process hung-process unreachable 'lossy --percent 100'; do
     for place in "${PLACES[@]}"; do
       for host in 10.0.0.2 '[fd00::2]'; do
         echo "$kind $host $place"
@@ -108,6 +108,12 @@ test_a_partition_that_lost_a_share_fails() {
     ends 3 playdead heal --nodes $file
     says 'only 1 of its 2 namespaces'
   done
+}
+
+test_raw_counts_are_no_evidence() {
+  inject --proto ip --dry-run | sed 's/checks_/other_/' | ip netns exec n1 nft -f -
+  request
+  heal_fails 'its hits are unknown'
 }
 
 test_only_the_healed_faults_are_judged() {

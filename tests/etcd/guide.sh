@@ -92,9 +92,9 @@ normalize() {
   local text
   text=$(without_measurements <"$1.$2" | without_chosen_members | without_cleanup_output)
   case $(cat "$1.command") in
-    'sudo playdead partition '*) with_roles "$2" <<<"$text" ;;
+    sudo*' playdead partition '*) with_roles "$2" <<<"$text" ;;
     # The guide runs this during the partition. The order of the rows follows the names, not the roles.
-    'sudo playdead quorum') with_roles "$2" <<<"$text" | sort ;;
+    sudo*' playdead quorum') with_roles "$2" <<<"$text" | sort ;;
     *) echo "$text" ;;
   esac
 }
@@ -110,7 +110,7 @@ matches() {
 
 # The exit code that goes with the output in the guide.
 expected_code() {
-  if grep -q '^FAILED' "$1.shown"; then
+  if grep -qE '^(FAILED|not healthy:)' "$1.shown"; then
     echo 3
   else
     grep -oP '^curl: \(\K[0-9]+' "$1.shown" || echo 0
@@ -128,6 +128,22 @@ check_step() {
   not grep -E 'warning|cannot|"level"' "$step.printed" || fail "$report"
 }
 
+# The guide as it reads under the variable. Only the two tables with a "no" change: each gets one more line.
+print_strict_guide() {
+  local isolated
+  local cut_off='is not live (checked from agent)'
+  isolated=$(sed -nE 's/^sides: (etcd[1-3]) .*/\1/p' "$GUIDE")
+  sed -E "
+    /^[$] sudo playdead quorum --from agent$/,/^quorum through/ {
+      /^quorum through/a not healthy: etcd1 $cut_off; etcd2 $cut_off; etcd3 $cut_off
+    }
+    /^[$] sudo playdead quorum$/,/^quorum through/ {
+      /^quorum through/a not healthy: $isolated has no quorum
+    }
+    s/sudo playdead/sudo env PLAYDEAD_STRICT=1 playdead/g
+  " "$GUIDE"
+}
+
 check_guide() {
   local command
   mkdir "$STEPS"
@@ -139,6 +155,13 @@ check_guide() {
 # tier: slow
 test_commands_print_what_the_guide_shows() {
   check_guide
+}
+
+# tier: slow
+test_strict_changes_only_the_quorum_tables_that_show_a_failure() {
+  print_strict_guide >/run/strict-guide.md
+  [ "$(grep -c '^not healthy:' /run/strict-guide.md)" = 2 ] || fail "the guide's quorum tables have changed"
+  GUIDE=/run/strict-guide.md check_guide
 }
 
 # tier: extra

@@ -15,7 +15,7 @@ jobs:
 
       - name: A client times out on a dead host
         run: |
-          playdead dead-host 127.0.0.9 --require-hits -- \
+          playdead dead-host 127.0.0.9 --strict -- \
             sh -c 'timeout 10 curl -sS --max-time 3 http://127.0.0.9:8000/; test $? = 28'
 
       - name: Install etcd
@@ -33,7 +33,7 @@ jobs:
       # The client runs for a second, because a single put may finish before it has dialled etcd1.
       - name: An etcd client fails over to another member
         run: |
-          sudo playdead dead-host etcd1 --node agent --require-hits --inside -- \
+          sudo playdead dead-host etcd1 --node agent --strict --inside -- \
             etcdctl --endpoints etcd1:2379,etcd2:2379,etcd3:2379 lock demo sleep 1
 
       - name: Remove the cluster

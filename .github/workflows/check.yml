@@ -16,4 +16,4 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: ./
-      - run: playdead dead-host 127.0.0.9 --require-hits -- sh -c 'curl -sm 3 127.0.0.9; test $? = 28'
+      - run: playdead dead-host 127.0.0.9 --strict -- sh -c 'curl -sm 3 127.0.0.9; test $? = 28'

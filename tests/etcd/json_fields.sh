@@ -46,6 +46,7 @@ sample_faults() {
   sample other-subcommands/renew renew one --netns n1 --for 10m
   sample heal heal
   sample heal heal one typo --netns n1
+  sample heal heal one --netns n1 --strict
 
   for options in 'slow 10.0.0.2 --delay 1ms --for 10m' 'dead-host 10.0.0.2 --scope command'; do
     around_client $options >both.json
@@ -134,6 +135,8 @@ sample_session() {
   local input=${session[1]}
   exec {input}>&-
   wait
+
+  playdead session <<<'{"do": "strict"}' | jq -ec '{objects: ["replies", "replies/strict"], value: .}' >>samples
 }
 
 # The client has no timeout. A round that a pause has left untested lists no stuck connections.
@@ -179,6 +182,7 @@ sample_lab() {
   sample 'other-subcommands/lab kill' lab kill etcd2
   sample 'other-subcommands/lab status' lab status
   sample quorum quorum --from agent
+  sample quorum quorum --strict
   sample 'other-subcommands/lab down' lab down --purge
 }
 

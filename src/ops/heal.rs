@@ -45,11 +45,12 @@ impl HealReport {
     /// For a strict heal: a fault that is gone has left no evidence.
     pub(crate) fn require_faults(&mut self) {
         for UnknownName { name, .. } in &self.unknown {
-            self.problems.push(format!("{name} was not active, so nothing shows that it was tested"));
+            self.problems.push(format!("{name} was not active, so its hits cannot be checked"));
         }
         if self.healed.is_empty() && self.problems.is_empty() {
             self.problems.push(
-                "no fault was healed, so nothing was tested; to clean up, heal without --strict or PLAYDEAD_STRICT"
+                "no fault was healed, so there are no hits to check; in a cleanup step, omit --strict and unset \
+                 PLAYDEAD_STRICT"
                     .into(),
             );
         }

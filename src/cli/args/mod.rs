@@ -116,7 +116,7 @@ pub(crate) enum Verb {
     /// A fault on a whole gateway (no port, every protocol) also stops the traffic that the gateway forwards.
     #[command(alias = "deadhost")]
     #[command(after_help = "Examples:
-  playdead dead-host 10.0.0.12 --require-hits -- ./test
+  playdead dead-host 10.0.0.12 --strict -- ./test
   playdead dead-host db1 --container client --for 30s")]
     DeadHost(DeadHostArgs),
     /// Simulate a killed process: refuse and close its connections.

@@ -2,11 +2,27 @@
 
 use clap::Arg;
 
-pub(super) const GENERAL: &str = "Exit with 0 only with evidence (or set PLAYDEAD_STRICT=1)";
-pub(super) const FAULT: &str = "Like --require-hits, but also without a COMMAND";
-pub(super) const HEAL: &str = "Heal, then exit with 3 if a fault had no hits, ended early or is gone";
-pub(super) const QUORUM: &str = "Exit with 3 on any \"no\", \"unknown\" or alarm";
-pub(super) const PROBE: &str = "Expect alive by default; fail for a fault that cannot be verified";
+pub(super) const GENERAL: &str = "Fail if a test proves nothing (or set PLAYDEAD_STRICT=1)";
+
+pub(super) const FAULT: &str = "Exit with 3 if the fault had no hits or ended early
+
+Applies with COMMAND, --hold or flap. Otherwise, end the test with `playdead heal NAME --strict`. Every remote host must \
+confirm the fault. PLAYDEAD_STRICT=1 has the same effect, but sudo drops it.";
+
+pub(super) const HEAL: &str = "Heal, then exit with 3 unless every fault was tested
+
+Fails if a fault had no hits, had expired, or was damaged or stale, or if there is nothing to heal. Omit it in a cleanup \
+step.";
+
+pub(super) const QUORUM: &str = "Exit with 3 unless every member is healthy
+
+Fails on any \"no\" or \"unknown\" (except a non-voter's unknown quorum), an alarm, a node that is not in the member \
+list, or disagreement on the leader. --wait waits until none is left.";
+
+pub(super) const PROBE: &str = "Fail unless PEER is alive, or every fault is verified
+
+With PEER, --expect defaults to alive. Without PEER, exits with 3 if a fault cannot be verified.";
+
 pub(super) const DRILL: &str = "Also fail a hang of more than 15s, and errors that keep returning
 
 Sets --notice-within to 15s, or to --down if that is shorter. It does not require a failover; use --max-gap for that. \

@@ -27,7 +27,7 @@ pub(crate) fn render(request: &ProbeRequest, report: &Report) -> Rendered {
 pub(crate) fn render_verdicts(VerifyReport { faults, notes, .. }: &VerifyReport) -> Rendered {
     let mut notes = notes.clone();
     let unverified = if strict::is_on() { unverified_names(faults) } else { BTreeSet::new() };
-    notes.extend(unverified.iter().map(|name| format!("{name} was not verified, which fails a strict probe")));
+    notes.extend(unverified.iter().map(|name| format!("cannot verify {name}, which --strict requires")));
     let code = match () {
         () if faults.iter().any(|verdict| verdict.as_expected() == Some(false)) => 3,
         () if faults.iter().any(|verdict| !verdict.not_judged.is_empty()) => 1,

@@ -140,7 +140,7 @@ test_a_probe_fails_on_what_it_did_not_expect_or_verify() {
   playdead lossy 10.0.0.2 --percent 10 --name f --netns n1 --replace
   ends 0 probe
   ends 3 probe --strict
-  says 'f was not verified'
+  says 'cannot verify f'
 }
 
 test_an_old_host_is_an_error_but_is_healed() {

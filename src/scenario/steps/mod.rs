@@ -4,6 +4,7 @@ mod aliases;
 mod background;
 mod command;
 mod condition;
+mod effects;
 mod pick;
 mod real_failures;
 mod restart;
@@ -257,7 +258,7 @@ impl<'a> Steps<'a> {
             Action::Heal(names) => Ok(self.heal(names)?),
             Action::Do(verb, nodes) => {
                 let nodes = self.runner.context.nodes_to_change(nodes, *verb)?;
-                let applied = self.runner.act_on_nodes(&nodes, *verb)?;
+                let applied = self.runner.act_with_effect(&nodes, *verb)?;
                 if *verb == Verb::Kill && nodes.iter().any(|node| self.runner.is_pod(node)) {
                     let text = "Kubernetes replaces a killed pod at once; use `stop` to keep it down".into();
                     self.runner.record.note(text);
@@ -269,7 +270,7 @@ impl<'a> Steps<'a> {
                 if let Some(undo) = verb.undone_by()
                     && hold != Hold::UndoneLater
                 {
-                    self.runner.act_on_nodes(&nodes, undo)?;
+                    self.runner.act_with_effect(&nodes, undo)?;
                 }
                 Ok(())
             }
@@ -299,7 +300,7 @@ impl<'a> Steps<'a> {
             Some(Then::Kill(node)) => killed.push(node.clone()),
             None => {}
         }
-        let applied = self.runner.act_on_nodes(&killed, Verb::Kill)?;
+        let applied = self.runner.act_with_effect(&killed, Verb::Kill)?;
 
         let hold = self.hold(step, applied)?;
         if hold == Hold::UndoneLater {
@@ -314,7 +315,7 @@ impl<'a> Steps<'a> {
                 self.storm.add_complete_fault();
             }
         }
-        self.runner.act_on_nodes(&killed, Verb::Start).map(drop)
+        self.runner.act_with_effect(&killed, Verb::Start).map(drop)
     }
 
     fn heal(&self, names: &Names) -> Result<()> {

@@ -17,9 +17,10 @@ use crate::linux::thread::{at_once, lock};
 use crate::recorded_run::{Failure, apply_to_nodes};
 use crate::scenario::context::outages::{ConfirmedBy, Outage};
 use crate::scenario::state::Runner;
+use crate::strict;
 
 /// How long a member may keep running after its kill or pause command has exited.
-const SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for a stop command. An etcd leader needs up to 9 s to shut down.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// The shortest time limit of a check.
@@ -55,7 +56,12 @@ impl Runner<'_> {
         let mut problems = Vec::new();
         for outage in self.ended_early(outages)? {
             let Outage { node, step, .. } = &outage;
-            if outage.verb == Verb::Kill {
+            if outage.verb == Verb::Kill && strict::is_on() {
+                problems.push(format!(
+                    "{node} came back after the kill in step {step}; if a supervisor is meant to restart it, add \
+                     `wait.live = \"{node}\"` after that step"
+                ));
+            } else if outage.verb == Verb::Kill {
                 self.record.note(format!(
                     "{node} came back after the kill in step {step}; to require that it stays down, add `for` or a \
                      `start` step"
@@ -104,7 +110,7 @@ impl Runner<'_> {
         })
     }
 
-    fn vitals(&self, node: &str, timeout: Duration) -> Result<Vitals> {
+    pub(super) fn vitals(&self, node: &str, timeout: Duration) -> Result<Vitals> {
         let cluster = Arc::clone(&self.context.cluster);
         let node = node.to_owned();
         self.context.run_check(self.cancel, move || check_vitals(&cluster, &node, timeout))
@@ -158,7 +164,10 @@ impl Runner<'_> {
     /// Waits until the node is down, and watches it from then on. Returns the problem if it does not go down.
     fn begin_outage(&self, mut outage: Outage) -> Result<Option<String>> {
         if let Some(reason) = why_unconfirmable(&outage) {
-            self.record.note(format!("cannot confirm the {} of {}: {reason}", outage.verb.name(), outage.node));
+            if strict::is_on() && outage.confirmed_by == ConfirmedBy::Nothing {
+                return Ok(Some(reason));
+            }
+            self.record.note(reason);
         } else if outage.confirmed_by == ConfirmedBy::HealthCheck {
             match self.wait_until_down(&outage)? {
                 Ok(now) => outage.has_restarted = outage.shows_restart(&now),
@@ -237,16 +246,17 @@ impl Runner<'_> {
     }
 }
 
-fn why_unconfirmable(Outage { confirmed_by, verb, before, .. }: &Outage) -> Option<&'static str> {
-    if *confirmed_by == ConfirmedBy::Nothing {
-        Some("the node has no `check`")
+pub(super) fn why_unconfirmable(Outage { node, confirmed_by, verb, before, .. }: &Outage) -> Option<String> {
+    let reason = if *confirmed_by == ConfirmedBy::Nothing {
+        "the node has no `check`"
     } else if before.is_running() == Some(false) {
-        Some("it was already down")
+        "it was already down"
     } else if before.responds == Some(false) && (*verb == Verb::Pause || !before.listens()) {
-        Some("its health check was already failing")
+        "its health check was already failing"
     } else {
-        None
-    }
+        return None;
+    };
+    Some(format!("cannot confirm the {} of {node}: {reason}", verb.name()))
 }
 
 fn describe_survival(Outage { node, verb, .. }: &Outage, now: &Vitals, limit: Duration) -> String {
@@ -266,6 +276,6 @@ fn describe_return(Outage { node, verb, step, .. }: &Outage) -> String {
     )
 }
 
-fn fail_with(problems: &[String]) -> Result<(), Failure> {
+pub(super) fn fail_with(problems: &[String]) -> Result<(), Failure> {
     if problems.is_empty() { Ok(()) } else { Err(Failure::Unmet(problems.join("; "))) }
 }

@@ -208,3 +208,55 @@ test_a_scenario_may_start_with_members_down() {
   ends 3 scenario 'start = "n2"' "$fault" 'expect.no-quorum = "n2"'
   says "n2 has been down since before the run"
 }
+
+# tier: slow
+test_a_strict_kill_needs_a_confirmed_effect() {
+  export PLAYDEAD_STRICT=1
+  check='' commands kill true
+  ends 3 scenario 'kill = "n2"'
+  says 'cannot confirm the kill of n2: the node has no `check`'
+  check='' commands stop true
+  ends 3 scenario 'restart = { nodes = "n2", ready.command = "true" }'
+  says 'cannot confirm the stop of n2'
+
+  commands kill "$supervised"
+  ends 3 scenario 'kill = "n2"'
+  says "n2 came back after the kill in step 1"
+  ends 0 scenario 'kill = "n2"' 'wait.live = "n2"'
+
+  commands kill 'control-server kill || true'
+  ends 3 scenario 'kill = "n2"' 'kill = "n2"'
+  says "cannot confirm the kill of n2: it was already down"
+  ends 0 scenario 'kill = "n2"' 'kill = "all"' 'start = "all"'
+}
+
+# tier: slow
+test_a_strict_resume_or_start_needs_an_effect() {
+  commands
+  PLAYDEAD_STRICT=1 ends 0 scenario 'pause = "n2", for = "1ms"' 'kill = "n2", for = "1ms"'
+  for verbs in pause:resume kill:start; do
+    undo=${verbs#*:}
+    commands "$undo" true
+    ends 0 scenario "${verbs%:*} = 'n2', for = '1ms'"
+    control "$undo" n2
+    ends 3 playdead run scenario.toml --privileged --strict
+    says "cannot confirm the $undo of n2: it does not"
+    control "$undo" n2
+  done
+}
+
+# tier: slow
+test_a_strict_unplug_must_cut_off_the_member() {
+  # unconfirmed FIELDS REASON
+  unconfirmed() {
+    nodes 2 "$1 commands = { unplug = 'true', plug = 'true' }"
+    ends 0 scenario 'unplug = "n2"'
+    ends 3 playdead run scenario.toml --privileged --strict
+    says "cannot confirm the unplug of n2: $2"
+  }
+  unconfirmed '' 'the node has no `check`'
+  unconfirmed "$check," 'no other member checks its `peer-port`'
+  unconfirmed "$check, peer-port = 8080," 'another member still reaches it'
+  nodes 2 "$check, peer-port = 8080, commands = { unplug = 'ip link set p2 down', plug = 'ip link set p2 up' }"
+  PLAYDEAD_STRICT=1 ends 0 scenario 'unplug = "n2", for = "1ms"'
+}

@@ -36,6 +36,7 @@ testkit::shell_modules!(
     slow,
     storm_evidence,
     strict_quorum,
+    strict_scenarios,
     telemetry,
     through_sudo,
     tls,

@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 use crate::cluster::{Check, Cluster, Evidence, Live, Node, Question, Role, Snapshot, View};
 use crate::error::Usage;
 use crate::scenario::file::{Claim, ClusterTest, Names};
+use crate::strict;
 
 /// Rejects claims that the nodes' checks can never answer.
 pub(super) fn validate(test: &ClusterTest, cluster: &Cluster) -> Result<()> {
@@ -124,6 +125,7 @@ pub(in crate::scenario) fn unmet(
             })),
         }
     }
+    let strict_problems = strict_problems(test, cluster, snapshot);
     if let Some(duration) = test.steady {
         let voters = snapshot.views.iter().filter(|view| view.is_voter());
         let mut problems: Vec<_> = voters.filter_map(|view| judge(Claim::Quorum, view)).collect();
@@ -131,13 +133,50 @@ pub(in crate::scenario) fn unmet(
             problems.push("the cluster has no voting members".into());
         }
         problems.extend(missing_leader(cluster, snapshot));
+        problems.extend(strict_problems);
         unmet.extend(steady.observe(snapshot, problems, duration));
+    } else {
+        unmet.extend(strict_problems);
     }
     unmet
 }
 
+/// A strict quorum excludes alarms. A test of the whole cluster must also account for each removed member.
+fn strict_problems(test: &ClusterTest, cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
+    let needs_quorum = test.steady.is_some() || test.claims.iter().any(|(claim, _)| *claim == Claim::Quorum);
+    if !strict::is_on() || !needs_quorum {
+        return Vec::new();
+    }
+
+    let mut problems = Vec::from_iter(snapshot.describe_alarms());
+    if test.steady.is_none() && !test.claims.contains(&(Claim::Quorum, Names::all())) {
+        return problems;
+    }
+    let mut removed = removed_voters(cluster, snapshot);
+    for (_, names) in test.claims.iter().filter(|(claim, _)| claim.holds_when_down()) {
+        let expected_down = cluster.expand_groups(&names.0);
+        removed.retain(|name| !expected_down.contains(name));
+    }
+    for name in removed {
+        problems.push(format!("{name} is not in the member list (if that is intended, add `no-quorum = \"{name}\"`)"));
+    }
+    problems
+}
+
+/// The nodes that the cluster does not list, except those with `voter = false`.
+fn removed_voters(cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
+    let mut names = Vec::new();
+    for member in cluster.members() {
+        let is_removed = snapshot.views.iter().any(|view| view.node == member.name && view.answer.is_removed);
+        if is_removed && member.voter != Some(false) {
+            names.push(member.name.clone());
+        }
+    }
+    names
+}
+
 /// A member has recovered if it has a quorum. If it has no vote or its check cannot tell, it must be live. It
-/// must have no alarm. A removed member is exempt.
+/// must have no alarm. A removed voter is exempt, unless the run is strict.
 pub(in crate::scenario) fn unrecovered(cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
     let judge_member = |view: &View| {
         let node = cluster.node(&view.node).ok()?;
@@ -145,7 +184,13 @@ pub(in crate::scenario) fn unrecovered(cluster: &Cluster, snapshot: &Snapshot) -
         judge(if needs_quorum { Claim::Quorum } else { Claim::Live }, view).or_else(|| describe_alarms(view))
     };
     let views = snapshot.views.iter().filter(|view| !view.answer.is_removed);
-    views.filter_map(judge_member).chain(missing_leader(cluster, snapshot)).collect()
+    let mut problems: Vec<_> = views.filter_map(judge_member).chain(missing_leader(cluster, snapshot)).collect();
+    if strict::is_on() {
+        for name in removed_voters(cluster, snapshot) {
+            problems.push(format!("{name} is not in the member list (if that is intended, set `voter = false`)"));
+        }
+    }
+    problems
 }
 
 fn describe_alarms(view: &View) -> Option<String> {

@@ -24,6 +24,8 @@ test_require_hits_needs_a_route_from_the_command_to_the_lab() {
   ends 3 storm $options -- sh -c "$until_healed"
   says "$no_route" "--node agent"
   [[ $said != *"matched no packets"* ]]
+  ends 3 storm --quiet-end 60s --strict -- sh -c "$until_healed"
+  says "$no_route"
   ends 7 storm $options -- sh -c "playdead lab exec agent -- true; $until_healed; exit 7"
   says "$no_route"
 

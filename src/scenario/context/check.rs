@@ -22,6 +22,7 @@ use crate::scenario::file::describe::{describe, describe_action};
 use crate::scenario::file::expand::PlannedStep;
 use crate::scenario::file::{Action, Names, Pick, Probe, Step, Test};
 use crate::scenario::request::{StepRequest, Then};
+use crate::strict;
 
 /// Validates every step and compiles every fault. The result lists the steps only for a dry run.
 pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Result<DryRun> {
@@ -143,7 +144,7 @@ impl Checker<'_> {
                 }
             }
             Action::Run(run) => self.command(&run.command, run.node.as_deref())?,
-            Action::Probe(probe) => self.probe(probe, false)?,
+            Action::Probe(probe) => self.probe(probe, strict::is_on())?,
             Action::Wait(condition) | Action::Expect(condition) => self.test(&condition.test)?,
             Action::Pick(Pick { used_by: Some(name), .. }) => self.used_by(name)?,
             Action::Pick(pick) => self.command(pick.command.as_deref().unwrap_or_default(), pick.node.as_deref())?,

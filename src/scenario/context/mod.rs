@@ -19,7 +19,7 @@ use anyhow::{Context, Result};
 use self::aliases::HostNames;
 use self::baseline::Baseline;
 use self::outages::Outages;
-use super::file::{Names, Scenario, parse};
+use super::file::{Names, Scenario, expectations, parse};
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::verb::Verb;
 use crate::cleanup::work::WorkDirectory;
@@ -43,6 +43,7 @@ use crate::linux::process::privilege::Privilege;
 use crate::linux::thread::lock;
 use crate::ops::{Executor, node_hosts};
 use crate::session::sudo;
+use crate::strict;
 
 /// Options for [`ScenarioContext::load`].
 pub(crate) struct Options<'a> {
@@ -100,13 +101,19 @@ impl ScenarioContext {
         let Options { file, storm, nodes, find, lab, seed, privilege, parser, dry_run, overrides } = options;
         let usage_error = |error: anyhow::Error| Usage(format!("{error:#}"));
         let file_error = |error| Usage(format!("{}:{error}", file.display()));
-        let (text, scenario, directory) = if let Some(storm) = storm {
+        let (text, mut scenario, directory) = if let Some(storm) = storm {
             (String::new(), storm.scenario(), std::env::current_dir()?)
         } else {
             let text = read_text(file).map_err(usage_error)?;
             let scenario = parse(&text).map_err(file_error)?;
             (text, scenario, cluster::directory_of(file))
         };
+        // This must precede the first session, which is told at its start.
+        if scenario.strict || strict::is_on() {
+            strict::set(true);
+            scenario.require_hits = true;
+            expectations::require(&scenario.steps, &Lines::new(&text), "").map_err(file_error)?;
+        }
         let seed = seed.or(scenario.seed).unwrap_or_else(|| fastrand::u32(..).into());
         let mut plan = plan(&scenario, &text, seed).map_err(file_error)?;
         let lab = lab.or(scenario.lab.as_deref());

@@ -181,9 +181,7 @@ impl Planner {
         let mut took = Duration::ZERO;
         match &mut step.action {
             Action::Pick(pick) => self.pick(pick)?,
-            Action::Run(run) if run.any_exit && run.exit.is_some() => {
-                return Err("run: exit and any-exit cannot be combined".into());
-            }
+            Action::Run(run) => run.validate()?,
             Action::Sleep(sleep) => {
                 let time = self.between(*sleep);
                 *sleep = Sleep { least: time, most: time };

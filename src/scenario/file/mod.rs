@@ -3,6 +3,7 @@
 pub(super) mod alias;
 pub(super) mod describe;
 pub(super) mod expand;
+pub(super) mod expectations;
 mod variables;
 
 use std::collections::BTreeMap;
@@ -32,6 +33,8 @@ pub struct Scenario {
     pub(crate) env: BTreeMap<String, String>,
     #[serde(default)]
     pub(crate) require_hits: bool,
+    #[serde(default)]
+    pub(crate) strict: bool,
     #[serde(default)]
     pub(crate) telemetry: Telemetry,
     #[serde(deserialize_with = "some")]
@@ -203,6 +206,7 @@ impl ReadyCheck {
 /// A command for `sh -c`.
 #[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, expecting = "a table, such as { command = \"true\" }")]
+#[expect(clippy::struct_excessive_bools, reason = "they mirror the keys of the file")]
 pub(crate) struct Run {
     pub(crate) command: String,
     /// The node to run on. Defaults to playdead's own namespace.
@@ -217,6 +221,9 @@ pub(crate) struct Run {
     /// by itself.
     #[serde(default)]
     pub(crate) background: bool,
+    /// The background command must still be running after the last step.
+    #[serde(default)]
+    pub(crate) keeps_running: bool,
     /// The command inherits playdead's output, which is not recorded.
     #[serde(skip)]
     pub(crate) is_shown: bool,
@@ -225,6 +232,19 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    /// Rejects keys that contradict each other.
+    fn validate(&self) -> Result<(), &'static str> {
+        if self.any_exit && self.exit.is_some() {
+            Err("run: exit and any-exit cannot be combined")
+        } else if self.keeps_running && !self.background {
+            Err("run: keeps-running needs background = true")
+        } else if self.keeps_running && (self.exit.is_some() || self.any_exit || self.within.is_some()) {
+            Err("run: keeps-running cannot be combined with exit, any-exit or within")
+        } else {
+            Ok(())
+        }
+    }
+
     /// The command for messages. A storm puts `exec` before the user's command.
     pub(in crate::scenario) fn without_exec(&self) -> &str {
         if self.is_shown { self.command.trim_start_matches("exec ") } else { &self.command }

@@ -1,7 +1,7 @@
 //! Commands that run alongside the later steps.
 //!
 //! A command that playdead stops has no exit code to judge. It must therefore not be stopped before it has had time to
-//! fail. One with an explicit `exit` is stopped only by its time limit, or if the run has already failed.
+//! fail. One that must exit is stopped only by its time limit, or if the run has already failed.
 
 use std::time::Duration;
 
@@ -14,8 +14,9 @@ use crate::record::{Event, background_failure};
 use crate::scenario::file::Run;
 use crate::scenario::file::describe::first_line;
 use crate::scenario::state::Runner;
+use crate::strict;
 
-/// How long the end of a scenario waits for a command that has `exit` or that no foreground step follows.
+/// How long the end of a scenario waits for a command that must exit or that no foreground step follows.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum run time before playdead stops a command, so that a failure at start-up is noticed.
 const MIN_RUN_TIME: Duration = Duration::from_secs(1);
@@ -107,7 +108,7 @@ impl Background {
             if let Some(reason) = step.failure() {
                 let name = step.name.unwrap_or_else(|| first_line(step.run.without_exec()));
                 failures.push(background_failure(&step.id, &name, &reason));
-            } else if step.command.job.exit.is_none() && !step.run.any_exit {
+            } else if step.command.job.exit.is_none() && !step.run.any_exit && !step.run.keeps_running {
                 unjudged.push(step.id);
             }
         }
@@ -124,17 +125,23 @@ impl Background {
 }
 
 impl BackgroundStep {
+    /// A hang is not an exit, so a strict `any-exit` does not accept one.
+    fn must_exit(&self) -> bool {
+        self.run.exit.is_some() || (self.run.any_exit && strict::is_on())
+    }
+
     /// Returns the run time up to which to wait for the exit. A command that must exit gets a time limit instead.
     fn prepare_wait(&mut self, is_last: bool) -> Result<Duration> {
+        let must_exit = self.must_exit();
         let job = &mut self.command.job;
-        let is_unchecked = self.run.any_exit && self.run.output.is_none();
+        let is_unchecked = self.run.any_exit && self.run.output.is_none() && !must_exit;
         // A storm's COMMAND has had the quiet period.
         if self.run.is_shown || is_unchecked || job.has_ended()? {
             return Ok(Duration::ZERO);
         }
 
         let timeout = job.run_time() + EXIT_TIMEOUT;
-        if self.run.exit.is_none() {
+        if !must_exit {
             return Ok(if is_last { timeout } else { MIN_RUN_TIME });
         }
         if self.run.within.is_none() {
@@ -146,6 +153,12 @@ impl BackgroundStep {
     /// Why the command, which has ended, does not meet its expectations.
     fn failure(&self) -> Option<String> {
         let job = &self.command.job;
+        if let Some(code) = job.exit
+            && self.run.keeps_running
+        {
+            return Some(self.command.with_output(format!("exit code {code}, expected it to keep running")));
+        }
+
         let was_stopped = job.exit.is_none() && !job.has_timed_out();
         if was_stopped && !self.run.is_shown {
             return self.command.judge_output(&self.run).err();

@@ -149,7 +149,7 @@ impl StepCommand {
         format!("still running after {:.1} s", self.job.run_time().as_secs_f64())
     }
 
-    fn with_output(&self, text: String) -> String {
+    pub(super) fn with_output(&self, text: String) -> String {
         let line = self.shown_line();
         if line.is_empty() { text } else { format!("{text}; output: {line}") }
     }

@@ -4,12 +4,13 @@ use anyhow::{Result, bail};
 
 use super::lab_route::LabVictims;
 use super::{Storm, StormKind};
-use crate::cluster::{Cluster, Node, ResolvedNode};
+use crate::cluster::{Cluster, Node, Question, ResolvedNode};
 use crate::error::Usage;
 use crate::fault::Overrides;
 use crate::inject::ports_served_at;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
+use crate::strict;
 
 pub(in crate::scenario) struct Victims {
     pub(in crate::scenario) nodes: Vec<Node>,
@@ -51,6 +52,10 @@ impl Victims {
             }));
         }
 
+        if strict::is_on() && storm.command.is_none() {
+            require_quorum_checks(&chosen)?;
+        }
+
         let mut required_route = None;
         if storm.command.is_some()
             && let Some(in_lab) = LabVictims::of(&chosen)?
@@ -75,6 +80,20 @@ impl Victims {
         let default_kinds = kinds.into_iter().filter_map(|(kind, is_possible)| is_possible.then_some(kind)).collect();
         Ok(Self { nodes: chosen, supporting, default_kinds, notes, required_route })
     }
+}
+
+/// Without a COMMAND, only the health checks can show that the cluster works again.
+fn require_quorum_checks(victims: &[Node]) -> Result<()> {
+    for node in victims {
+        if node.voter != Some(false) && !node.can_answer(Question::Quorum) {
+            bail!(Usage(format!(
+                "a strict storm cannot tell whether node {} recovers; add a check that knows its quorum, or a COMMAND \
+                 that uses it",
+                node.name
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// The services that the storm can affect, and whether they have their own networks.

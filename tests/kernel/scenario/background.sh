@@ -57,3 +57,28 @@ test_output_that_only_the_final_heal_allows_does_not_count() {
   says 'output does not contain "answered" before the faults were healed'
   ends 0 scenario "${steps[@]}" 'heal = "all"'
 }
+
+test_a_command_that_must_keep_running_fails_by_any_exit() {
+  for strict in 0 1; do
+    export PLAYDEAD_STRICT=$strict
+    ends 3 scenario "$(background true 'keeps-running = true')"
+    says "exit code 0, expected it to keep running"
+    ends 0 scenario "$(background 'sleep 987' 'keeps-running = true')" 'sleep = "0s"'
+    [[ $said != *"were not checked"* ]]
+  done
+  ends 3 scenario "$(background 'sleep 987' 'keeps-running = true, output = "ready"')" 'sleep = "0s"'
+
+  for key in 'exit = 0' 'any-exit = true' 'within = "1s"'; do
+    ends 2 scenario "$(background true "keeps-running = true, $key")"
+    says "keeps-running cannot be combined"
+  done
+  ends 2 scenario 'run = { command = "true", keeps-running = true }'
+  says "keeps-running needs background"
+}
+
+test_a_strict_command_with_any_exit_must_exit() {
+  ends 0 scenario "$(background 'sleep 987' 'any-exit = true, within = "3s"')"
+  ends 3 playdead run scenario.toml --strict
+  says "still running after"
+  PLAYDEAD_STRICT=1 ends 0 scenario "$(background 'sleep 0.3; exit 7' 'any-exit = true')"
+}

@@ -10,5 +10,6 @@ testkit::shell_modules!(
     stays,
     step_processes,
     storm,
+    strict,
     used_by
 );

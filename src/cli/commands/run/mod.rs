@@ -30,7 +30,7 @@ use crate::record::{Event, FORMAT, Record, RunResult, Stamped};
 use crate::recorded_run::{DryRun, Ended};
 use crate::render;
 use crate::scenario::{self, ScenarioContext, Storm};
-use crate::shell;
+use crate::{shell, strict};
 
 /// Signals this soon after the first are treated as duplicates, because timeout(1) signals both the process and its
 /// group.
@@ -43,7 +43,8 @@ pub(in crate::cli) fn run(selection: &Selection, args: &RunArgs, json: bool) -> 
 /// Runs a scenario generated from a seed.
 pub(in crate::cli) fn storm(selection: &Selection, args: &StormArgs, json: bool) -> Result<ExitCode> {
     let command = Some(shell_command(&args.command)?).filter(|command| !command.is_empty());
-    let StormArgs { every, lasts, quiet_end, require_hits, .. } = *args;
+    let StormArgs { every, lasts, quiet_end, .. } = *args;
+    let require_hits = args.require_hits || strict::is_on();
     let storm =
         Storm { command, node: args.node.clone(), kinds: args.kinds.clone(), every, lasts, quiet_end, require_hits };
     run_plan(selection, Path::new("storm"), Some(&storm), &args.play, json)

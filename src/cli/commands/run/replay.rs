@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use crate::linux::process::privilege::is_started_for_other_user;
 use crate::mask::mask;
 use crate::session::sudo::command_line;
-use crate::shell;
+use crate::{shell, strict};
 
 /// This process's command line with the seed. It saves no record, because `--out` needs an empty directory.
 pub(super) fn command(seed: u64) -> String {
@@ -18,6 +18,10 @@ pub(super) fn command(seed: u64) -> String {
             None if word == "--out" || word == "--seed" => drop(given.next()),
             _ => words.push(word),
         }
+    }
+    // The variable is not part of the command line.
+    if strict::is_on() && !words.contains(&"--strict".into()) {
+        words.push("--strict".into());
     }
     words.extend(["--seed".into(), seed.to_string().into()].into_iter().chain(given));
     // An option and its secret may be separate words.

@@ -81,7 +81,11 @@ fn parse_step(text: &str, seed: Option<u64>) -> Result<Verb> {
     let seed = seed.map(|seed| format!("--seed={}", step_seed(seed)));
     let arguments: Vec<_> =
         std::iter::once("playdead".to_owned()).chain(seed).chain(arguments).map(OsString::from).collect();
-    let verb = parse(arguments.clone()).map_err(|error| Usage(InvalidLine::in_step(&error, &arguments).message))?.verb;
+    let cli = parse(arguments.clone()).map_err(|error| Usage(InvalidLine::in_step(&error, &arguments).message))?;
+    if cli.strict {
+        bail!(unsupported("--strict", "set `strict = true` at the top of the scenario"));
+    }
+    let verb = cli.verb;
     if verb.place().kube.is_given() {
         bail!(unsupported("--kube", "pass it to playdead run"));
     }

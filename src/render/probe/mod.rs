@@ -43,7 +43,7 @@ pub(crate) fn render_verdicts(VerifyReport { faults, notes, .. }: &VerifyReport)
         document
     };
     let document = json!({ "format": FORMAT, "faults": faults.iter().map(document).collect::<Vec<_>>() });
-    Rendered { code, notes, ..Rendered::new(joined(faults.iter().map(verdict_text), "\n"), document) }
+    Rendered { notes, code, ..Rendered::new(joined(faults.iter().map(verdict_text), "\n"), document) }
 }
 
 /// A companion only supports another fault, which is verified in its place.

@@ -125,7 +125,8 @@ impl InjectedFault {
     /// # Errors
     /// Fails if the kernel rejects the removal, or if flapping has failed. Also fails, after healing, if a container or
     /// pod has restarted, or if this process stalled for so long that traffic bypassed the fault. Drop the fault instead
-    /// if the test restarts a container on purpose.
+    /// if the test restarts a container on purpose. With `PLAYDEAD_STRICT=1`, this fails like [`finish`](Self::finish),
+    /// and dropping is no alternative.
     pub fn heal(self) -> Result<()> {
         if self.needs_verdict {
             return self.finish().map(drop);
@@ -151,7 +152,8 @@ impl InjectedFault {
     /// ```
     ///
     /// # Errors
-    /// Fails if the kernel rejects the removal, or if flapping has failed.
+    /// Fails if the kernel rejects the removal, or if flapping has failed. With `PLAYDEAD_STRICT=1`, also fails like
+    /// [`FaultOutcome::require_hits`].
     pub fn finish(mut self) -> Result<FaultOutcome> {
         self.heal_and_judge()
     }

@@ -1,5 +1,5 @@
-//! The verdict of a strict heal. The evidence is read first, because the heal erases it, but no failure to read it may
-//! prevent the heal.
+//! The verdict of a strict heal. The evidence is read first, because the heal erases it, but a namespace or
+//! host whose evidence cannot be read is still healed.
 
 use std::collections::BTreeMap;
 
@@ -96,6 +96,7 @@ impl EvidenceReport {
             report.notes.push(ONLY_TRAFFIC_COUNTS.into());
         }
         for (name, evidence) in faults {
+            report.notes.extend(evidence.describe_witnesses(name.as_str()));
             report.problems.extend(evidence.explain(name.as_str()));
         }
 

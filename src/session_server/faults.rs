@@ -16,6 +16,7 @@ use crate::inject::{
     Backend, Cause, FaultHandle, FlapEvent, HealedFault, LocalBackend, NetnsSelector, NetnsTarget, Packets, Sockets,
 };
 use crate::ops::{self, DropReport, FaultSet, Prepared, RenewReport, RenewRequest, SearchTargets, Targets};
+use crate::strict;
 
 pub(super) type SessionFault = FaultHandle<LocalBackend>;
 
@@ -24,6 +25,8 @@ pub(super) struct Faults {
     /// Private, because healing a fault must also record the result in `keys`.
     owned: FaultSet<Slot, LocalBackend>,
     keys: Keys,
+    /// In a strict session, the problems of the replaced faults that no key can find.
+    replaced_problems: Vec<String>,
     pub(super) sockets: Sockets,
 }
 
@@ -82,6 +85,9 @@ impl Faults {
     fn replace(&mut self, slot: &Slot, fault: SessionFault) -> Result<()> {
         let replaced = fault.backend().replaced_names();
         if let Some(previous) = self.owned.insert(slot.clone(), fault) {
+            if strict::is_on() && !self.keys.has_active(slot) {
+                self.replaced_problems.extend(previous.evidence.explain(slot.name.as_str()));
+            }
             self.keys.record_heal(slot, &previous);
             previous.check()?;
         }
@@ -105,11 +111,11 @@ impl Faults {
         Ok(healed)
     }
 
-    /// Heals the faults that would end with the session, and returns why their verdicts fail.
-    pub(super) fn judge_held(&mut self) -> Vec<String> {
-        let mut problems = Vec::new();
+    /// Returns the problems of the faults that have had no verdict. A running lease stays, for a later heal to judge.
+    pub(super) fn judge_remaining(&mut self) -> Vec<String> {
+        let mut problems = std::mem::take(&mut self.replaced_problems);
         self.owned.heal_selected(
-            |_, fault| fault.backend().is_held_locally(),
+            |_, fault| fault.backend().is_held_locally() || fault.has_ended() || fault.backend().has_run_out(),
             |slot, healed| problems.extend(healed.evidence.explain(slot.name.as_str())),
         );
         problems

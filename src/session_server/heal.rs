@@ -38,11 +38,16 @@ pub(super) fn run(faults: &mut Faults, request: &HealRequest, target: RequestTar
 
     let mut report = healing.heal_others(target)?;
     report.healed.splice(0..0, healing.healed);
-    if strict::is_on() {
+    if needs_verdict(request) {
         report.problems.extend(healing.problems);
         report.require_faults();
     }
     Ok(SessionHeal { report, early_ends: healing.early_ends })
+}
+
+/// The controller of several hosts judges their evidence together.
+fn needs_verdict(request: &HealRequest) -> bool {
+    strict::is_on() && !request.among_others
 }
 
 /// The progress of a request.
@@ -114,7 +119,7 @@ impl Healing<'_> {
             return Ok(HealReport::default());
         }
         match target.opened {
-            Ok(opened) if strict::is_on() => {
+            Ok(opened) if needs_verdict(&self.rest) => {
                 let evidence = EvidenceReport::read(&Cluster::empty(), SearchTargets::single(opened.try_clone()?))?;
                 let mut report = ops::heal(SearchTargets::single(opened), &self.rest)?;
                 evidence.judge(&mut report);

@@ -65,6 +65,10 @@ impl Keys {
         }
     }
 
+    pub(super) fn has_active(&self, slot: &Slot) -> bool {
+        self.0.values().any(|keyed| keyed.slot == *slot && keyed.healed.is_none())
+    }
+
     pub(super) fn remove(&mut self, key: &str) {
         self.0.remove(key);
     }

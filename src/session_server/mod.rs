@@ -50,6 +50,7 @@ pub(crate) fn run(cluster: &Cluster, selectors: &[TargetSelector], enable_loggin
     let mut session = Session {
         home: Targets::open(cluster, selectors)?.into_single("a session")?,
         is_restricted: is_started_for_other_user(),
+        has_controller: false,
         faults: Faults::default(),
         delegated: Delegated::default(),
         channel: Channel::open()?,
@@ -78,7 +79,8 @@ pub(crate) fn run(cluster: &Cluster, selectors: &[TargetSelector], enable_loggin
         }
     }
 
-    let problems = if strict::is_on() { session.faults.judge_held() } else { Vec::new() };
+    let problems =
+        if strict::is_on() && !session.has_controller { session.faults.judge_remaining() } else { Vec::new() };
     for problem in &problems {
         let _ = writeln!(std::io::stderr(), "playdead: {}", record::line(problem));
     }
@@ -99,6 +101,8 @@ struct Session {
     home: NetnsTarget,
     /// Whether the requests come from a user who must not gain this process's privileges.
     is_restricted: bool,
+    /// Whether the client is a playdead on another host, which judges the faults itself.
+    has_controller: bool,
     faults: Faults,
     delegated: Delegated,
     channel: Channel,
@@ -176,6 +180,7 @@ impl Session {
             Request::Hello { name } => {
                 let target = self.target(selector)?.opened?;
                 self.home.label = name;
+                self.has_controller = true;
                 // The controller decides, whatever this host's environment says.
                 strict::set(false);
                 json!(scheduled::hello(&target.ns)?)

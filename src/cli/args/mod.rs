@@ -71,8 +71,7 @@ pub(crate) use storm::StormArgs;
 #[command(name = "playdead", version, max_term_width = 100, subcommand_required = true, arg_required_else_help = true)]
 #[command(subcommand_value_name = "SUBCOMMAND", subcommand_help_heading = "Subcommands")]
 #[command(after_help = "Examples:
-  playdead dead-host 10.0.0.12 -- ./test
-  playdead dead-process db1:5432 --for 30s
+  playdead dead-host 10.0.0.12 --strict -- ./test
 
 playdead calls sudo itself, or prints the command to run if it needs a sudo prefix.
 Exit codes: 0 success, 1 error, 2 invalid usage, 3 expectation not met,

@@ -28,7 +28,8 @@ pub(super) const DRILL: &str = "Also fail a hang of more than 15s, and errors th
 Sets --notice-within to 15s, or to --down if that is shorter. It does not require a failover; use --max-gap for that. \
 --etcd is always strict. PLAYDEAD_STRICT=1 has the same effect.";
 
-/// For `mut_args`. The first line of `text` is the summary.
+/// For `mut_args`. The first line of `text` is the summary. A subcommand has the global option at that time only
+/// because clap defers building it.
 pub(super) fn described(text: &'static str) -> impl Fn(Arg) -> Arg {
     move |argument| {
         if argument.get_id() != "strict" {

@@ -6,23 +6,27 @@ use std::process::{Command, ExitCode};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use indicatif::{ProgressBar, ProgressFinish};
 
 use crate::cli::args::ProbeArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{child, out, privileges};
 use crate::cluster::suggest_nodes;
-use crate::error::shell_code;
+use crate::error::{Usage, shell_code};
 use crate::fault::Host;
 use crate::inject::NetnsSelector;
 use crate::ops::{self, Credentials, ProbeCall, SearchSelector, TargetSelector};
 use crate::probe::{Ran, may_ping};
 use crate::render::probe::{render, render_verdicts};
+use crate::strict;
 
 pub(in crate::cli) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result<ExitCode> {
     let Selection { cluster, selectors, .. } = selection;
     let mut request = args.request();
+    if strict::is_on() && !args.command.is_empty() && request.expect.is_none() {
+        bail!(Usage("a strict probe with a COMMAND needs --expect KIND, the failure that COMMAND causes".into()));
+    }
     request.imply_expectation();
     let of_all_faults = !args.peer.is_empty() && request.fault.is_empty();
     let call = ProbeCall { request: request.clone(), from: args.from.clone(), of_all_faults };

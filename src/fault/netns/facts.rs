@@ -1,6 +1,6 @@
 //! The properties of a network namespace that its rules depend on.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 
@@ -16,6 +16,8 @@ use super::support::{Holder, KernelSupport};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about a namespace, not a state machine")]
 pub struct NetnsFacts {
+    /// The source and destination of each connection that still retransmits old data. Only a strict injection lists them.
+    pub leftovers: Vec<[SocketAddr; 2]>,
     /// The devices on which this host sends: Ethernet, not loopback, and not part of a bridge, bond or team.
     pub devices: Vec<Device>,
     /// Like `devices`, but with names that nft cannot express. Only the IP hooks handle their packets.
@@ -86,6 +88,7 @@ pub struct NetnsFacts {
 impl Default for NetnsFacts {
     fn default() -> Self {
         Self {
+            leftovers: Vec::new(),
             devices: Vec::new(),
             unnamed: Vec::new(),
             loopback: 1,

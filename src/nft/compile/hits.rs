@@ -4,8 +4,11 @@
 //! The rules leave out what a single packet shows to be no program's work. Whether a flow is left over from before the
 //! fault depends on its sockets, so the fault's holder decides that.
 
+use std::net::IpAddr;
+
 use etherparse::{icmpv4, icmpv6};
 
+use super::super::element::Element;
 use super::super::key::{ACK, FIN, RST, SYN};
 use super::neighbours::asks;
 use super::scope::dynamic_set;
@@ -55,10 +58,12 @@ pub enum Recorded {
     NeighbourRequest,
     /// A host that has sent a health check.
     HealthCheck,
+    /// A flow that was already retransmitting at the injection. No rule uses this set.
+    Leftover,
 }
 
 impl Recorded {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::NewFlow,
         Self::Outgoing,
         Self::Data,
@@ -66,6 +71,7 @@ impl Recorded {
         Self::BareAck,
         Self::NeighbourRequest,
         Self::HealthCheck,
+        Self::Leftover,
     ];
 
     /// `None` if the set records nothing.
@@ -92,12 +98,13 @@ impl Recorded {
             Self::BareAck => ["hit_acks4", "hit_acks6"],
             Self::NeighbourRequest => ["hit_neighbours4", "hit_neighbours6"],
             Self::HealthCheck => ["hit_checks4", "hit_checks6"],
+            Self::Leftover => ["hit_leftovers4", "hit_leftovers6"],
         }
     }
 
     fn key(self, ip: Ip) -> Vec<Key> {
         match self {
-            Self::NewFlow | Self::Outgoing | Self::Data | Self::Close | Self::BareAck => {
+            Self::NewFlow | Self::Outgoing | Self::Data | Self::Close | Self::BareAck | Self::Leftover => {
                 vec![ip.saddr(), Key::Sport, ip.daddr(), Key::Dport]
             }
             Self::NeighbourRequest | Self::HealthCheck => vec![ip.saddr()],
@@ -135,6 +142,26 @@ impl Compiler<'_> {
             let used: Vec<_> = Ip::BOTH.into_iter().map(|ip| event.set(ip)).filter(is_used).collect();
             table.sets.extend(used);
         }
+        if table.family == Family::Inet {
+            table.sets.extend(Ip::BOTH.into_iter().filter_map(|ip| self.leftover_set(ip)));
+        }
+    }
+
+    fn leftover_set(&self, ip: Ip) -> Option<Set> {
+        let mut elements = Vec::new();
+        for [source, destination] in &self.facts.leftovers {
+            let ports = [source.port().to_be_bytes(), destination.port().to_be_bytes()];
+            match (ip, source.ip(), destination.ip()) {
+                (Ip::V4, IpAddr::V4(from), IpAddr::V4(to)) => {
+                    elements.push(Element::one(&[&from.octets(), &ports[0], &to.octets(), &ports[1]]));
+                }
+                (Ip::V6, IpAddr::V6(from), IpAddr::V6(to)) => {
+                    elements.push(Element::one(&[&from.octets(), &ports[0], &to.octets(), &ports[1]]));
+                }
+                _ => {}
+            }
+        }
+        Set::fixed(ip.name(Recorded::Leftover.set_names()), Recorded::Leftover.key(ip), elements)
     }
 
     /// Matches what health checks send, so that they use up no limit that the fault applies to the test's packets.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result};
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{LOGIN_TIMEOUT, Node};
@@ -11,6 +11,7 @@ use crate::error::{Missing, is_of};
 use crate::fault::Name;
 use crate::linux::thread::at_once;
 use crate::ops::request::{HealRequest, ProbeRequest, RenewRequest};
+use crate::session::protocol::Request;
 use crate::session::{Capability, REPLY_TIMEOUT};
 use crate::strict;
 
@@ -49,8 +50,12 @@ pub(crate) fn call<D: DeserializeOwned>(
 
 fn exchange<D: DeserializeOwned>(node: &Node, operation: &Operation, timeout: Duration) -> Result<SessionReport<D>> {
     let mut session = node.open_public_session(LOGIN_TIMEOUT)?;
-    if strict::is_on() && matches!(operation, Operation::Probe(_)) {
-        session.require(Capability::Strict, REPLY_TIMEOUT)?;
+    if strict::is_on() {
+        let reply = session.request::<IgnoredAny>(&Request::Strict {}, REPLY_TIMEOUT);
+        // The faults of an old host can still be listed, renewed and healed.
+        if matches!(operation, Operation::Probe(_)) {
+            reply?;
+        }
     }
     let mut report: SessionReport<D> = session.call(operation, timeout)?;
     // An old host reports success while a fault that it overlooks stays active.

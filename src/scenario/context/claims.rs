@@ -125,7 +125,7 @@ pub(in crate::scenario) fn unmet(
             })),
         }
     }
-    let strict_problems = strict_problems(test, cluster, snapshot);
+    let cluster_problems = cluster_problems(test, cluster, snapshot);
     if let Some(duration) = test.steady {
         let voters = snapshot.views.iter().filter(|view| view.is_voter());
         let mut problems: Vec<_> = voters.filter_map(|view| judge(Claim::Quorum, view)).collect();
@@ -133,16 +133,16 @@ pub(in crate::scenario) fn unmet(
             problems.push("the cluster has no voting members".into());
         }
         problems.extend(missing_leader(cluster, snapshot));
-        problems.extend(strict_problems);
+        problems.extend(cluster_problems);
         unmet.extend(steady.observe(snapshot, problems, duration));
     } else {
-        unmet.extend(strict_problems);
+        unmet.extend(cluster_problems);
     }
     unmet
 }
 
 /// A strict quorum excludes alarms. A test of the whole cluster must also account for each removed member.
-fn strict_problems(test: &ClusterTest, cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
+fn cluster_problems(test: &ClusterTest, cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
     let needs_quorum = test.steady.is_some() || test.claims.iter().any(|(claim, _)| *claim == Claim::Quorum);
     if !strict::is_on() || !needs_quorum {
         return Vec::new();

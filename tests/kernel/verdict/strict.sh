@@ -109,6 +109,20 @@ test_a_request_makes_a_session_strict() {
   playdead session <<<'{"do":"strict","on":false}' | jq -e '.code == 2'
 }
 
+test_a_session_judges_a_replaced_or_expired_fault() {
+  local lasting=${INJECT%\}}',"for":"5m","replace":true}'
+  ends 3 playdead session --strict <<<"$INJECT"$'\n'"$lasting"
+  says 'f matched no packets'
+  playdead heal f --netns n1
+
+  ends 3 playdead session --strict < <(
+    echo "${lasting/5m/200ms}"
+    eventually status_is '.[0].active == false'
+    sleep 1
+  )
+  says 'f matched no packets'
+}
+
 test_the_variable_is_on_off_or_refused() {
   for value in 1 true YES; do PLAYDEAD_STRICT=$value ends 3 playdead $FAULT -- true; done
   for value in '' 0 false; do PLAYDEAD_STRICT=$value ends 0 playdead $FAULT -- true; done
@@ -133,6 +147,7 @@ test_a_probe_fails_on_what_it_did_not_expect_or_verify() {
   ends 0 probe 10.0.0.2:7001
   ends 3 probe 10.0.0.2:7001 --strict
   ends 0 probe 10.0.0.2:7001 --strict --expect dead-process
+  ends 2 probe 10.0.0.2:7000 --strict -- true
   playdead session --strict <<<'{"do":"probe","peers":["10.0.0.2:7001"]}' | jq -e '.ok.code == 3'
 
   playdead $FAULT --netns n1

@@ -65,6 +65,47 @@ test_keepalives_and_health_checks_are_no_hits_but_data_is() {
   ends 0 playdead heal f --netns n1
 }
 
+# tier: slow
+test_the_retransmissions_of_a_client_that_has_exited_are_no_hits() {
+  has_packets() { playdead status $place --json | jq -e '[.. | .packets? | numbers] | add > 0'; }
+  for host in 10.0.0.2 '[fd00::2]'; do
+    for place in "${PLACES[@]}"; do
+      for kind in dead-host dead-process hung-process; do
+        echo "$kind $host $place"
+        ip netns exec n1 bash -ec "exec 3<>/dev/tcp/${host//[][]/}/7000
+          nsenter --net=/proc/1/ns/net playdead dead-host '$host:7000' $place --name f 3>&-
+          echo request >&3"
+        playdead $kind "$host:7000" $place --name f --replace
+        # dead-process may have ended the connection itself.
+        if [ $kind = dead-process ]; then sleep 1; else eventually has_packets; fi
+        heal_fails 'matched no packets'
+      done
+    done
+  done
+}
+
+test_a_scope_whose_process_has_exited_fails() {
+  start_idle_client
+  inject --scope "pid:$(cat /run/n1.pid)"
+  touch send
+  eventually test -e sent
+  signal KILL 1
+  eventually status_is '.[0].stale'
+  heal_fails 'has exited'
+}
+
+# tier: slow
+test_a_remote_heal_keeps_the_evidence_of_other_faults() {
+  echo 'nodes.n1.via = "env -u PLAYDEAD_STRICT ip netns exec n1"' >remote.toml
+  playdead dead-host 10.0.0.9 --name brief --for 1s --node n1 --nodes remote.toml
+  eventually status_is '.[0].active == false'
+  playdead dead-host 10.0.0.2 --name f --for 5m --node n1 --nodes remote.toml
+  request
+  ends 0 playdead heal f --nodes remote.toml
+  ends 3 playdead heal --nodes remote.toml
+  says 'brief ended early: it expired'
+}
+
 test_hush_needs_a_server_that_stopped() {
   playdead hush :7000 --netns n2
   request

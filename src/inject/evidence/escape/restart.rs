@@ -175,7 +175,8 @@ fn find_scope_restart(program: &Program) -> Option<Finding> {
     )))
 }
 
-/// A `pid:` scope that has no process left. A holder does not report it, because its test may expect the exit.
+/// A `pid:` scope that has no process left. A holder does not report it, because its test may expect the exit. Without
+/// a holder, nothing has watched for a restart outside the scope.
 pub(super) fn exited_scope(view: &FaultView) -> Vec<Finding> {
     view.listed().filter_map(|listed| listed.fault.scope.as_ref()).filter_map(find_scope_exit).collect()
 }
@@ -186,7 +187,7 @@ fn find_scope_exit(scope: &ResolvedScope) -> Option<Finding> {
     let cgroups = Cgroup::root()?.descendants();
     let mut own = cgroups.iter().filter(|cgroup| cgroup.name() == name);
     let is_empty = own.all(|cgroup| cgroup.members().is_ok_and(|members| members.is_empty()));
-    is_empty.then(|| Finding::Harmless(format!("process {pid} has exited")))
+    is_empty.then(|| Finding::escape(Cause::Unverified, format!("process {pid} has exited")))
 }
 
 /// Nodes that run now, but that a partition has left out because they were stopped.

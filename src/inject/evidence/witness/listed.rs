@@ -6,11 +6,12 @@ use std::time::Instant;
 use anyhow::Result;
 
 use super::judge::{AtEnd, AtStart, Observations, Recording};
-use super::listing::sockets;
+use super::listing::{sockets, sockets_with_clients};
 use super::name::Witness;
 use super::read::{add_element, receivers};
-use crate::fault::Fault;
+use crate::fault::{Fault, Lifetime};
 use crate::inject::evidence::surroundings::Surroundings;
+use crate::inject::fault_plan::FaultPlans;
 use crate::inject::plan::facts_of_listed;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::facts;
@@ -19,6 +20,23 @@ use crate::linux::netlink::nft::Nft;
 use crate::linux::snapshot::Snapshot;
 use crate::nft::Recorded;
 use crate::nft::encode::{family, parse_set, request_sets};
+use crate::strict;
+
+/// Stores the leftovers of earlier faults in the tables of a strict fault that may outlive this process. Their sockets
+/// may be gone by the heal, which would then take their retransmissions for requests.
+pub(in crate::inject) fn mark_leftovers(plans: &mut FaultPlans) -> Result<()> {
+    for (plan, _) in plans {
+        if !strict::is_on() || !plan.has_rules() || plan.fault.lifetime == Lifetime::Held {
+            continue;
+        }
+        let leftovers = sockets_with_clients(plan, &Surroundings::of(plan))?.leftovers(&plan.fault);
+        if !leftovers.is_empty() {
+            plan.facts.leftovers = leftovers.iter().map(|flow| [flow.source, flow.destination]).collect();
+            plan.recompile();
+        }
+    }
+    Ok(())
+}
 
 /// Adds what the fault's tables have recorded, without the times.
 pub(in crate::inject) fn add_listed_tables(recording: &mut Recording, fault: &ActiveFault, nft: &Nft) -> Result<()> {

@@ -11,6 +11,7 @@ use crate::inject::fault_plan::FaultPlan;
 use crate::linux::netlink::conntrack;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::{Snapshot, WantedPeer};
+use crate::strict;
 
 /// The sockets of the target and its linked peers.
 pub(super) fn sockets(surroundings: &Surroundings) -> Result<SocketTable> {
@@ -47,7 +48,7 @@ pub(super) fn add_clients<'a>(
         searched.push(snapshot);
     }
 
-    if fault.hit_check == HitCheck::Required {
+    if fault.hit_check == HitCheck::Required || strict::is_on() {
         let missing = table.missing_clients(fault).into_iter();
         let wanted = missing.map(|(host, ends)| WantedPeer::new(host.into(), ends)).collect();
         for located in target.locate(wanted)? {

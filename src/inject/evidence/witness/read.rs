@@ -164,6 +164,7 @@ pub(super) fn add_element(recording: &mut Recording, event: Recorded, key: &[u8]
         Recorded::Data => add_earliest(&mut recording.data, key, added),
         Recorded::Close => add_earliest(&mut recording.closes, key, added),
         Recorded::BareAck => recording.bare_acks.extend(parse_flow(key)),
+        Recorded::Leftover => recording.leftovers.extend(parse_flow(key)),
         Recorded::NeighbourRequest => recording.neighbour_requests.extend(read_address(key)),
         Recorded::HealthCheck => recording.health_checks.extend(read_address(key)),
     }

@@ -71,6 +71,7 @@ pub(crate) struct Recording {
     pub(crate) data: BTreeMap<Flow, Instant>,
     pub(crate) closes: BTreeMap<Flow, Instant>,
     pub(crate) bare_acks: BTreeSet<Flow>,
+    pub(crate) leftovers: BTreeSet<Flow>,
     pub(crate) neighbour_requests: BTreeSet<IpAddr>,
     pub(crate) health_checks: BTreeSet<IpAddr>,
     /// Only for `hush`.

@@ -1,6 +1,6 @@
 //! The TCP sockets that can be seen around a fault at one time. An end on another machine has none.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -178,6 +178,16 @@ impl SocketTable {
         let is_live =
             |socket: &Socket| Phase::of(socket) == Phase::Open && socket.is_held() && !socket.is_retransmitting;
         self.by_flow.iter().filter(|(_, socket)| !is_live(socket)).map(|(flow, _)| *flow).collect()
+    }
+
+    /// The stale senders that have data left, in each NATed form. A client that still waits for the peer is not one.
+    pub(crate) fn leftovers(&self, fault: &Fault) -> BTreeSet<Flow> {
+        let clients = self.clients(fault);
+        let mut senders = self.stale_senders();
+        senders.retain(|flow| self.by_flow[flow].unsent > 0 && !clients.contains_key(flow));
+
+        let nated = self.nated.flows().filter(|flow| senders.contains(&self.nated.at_sender(*flow)));
+        nated.chain(senders.iter().copied()).collect()
     }
 
     /// The cookies of the sockets whose programs have yet to read what has arrived.

@@ -1,6 +1,6 @@
 //! Judges a recording for which no process has followed the sockets.
 //!
-//! Connects, datagrams and data count, even if they repeat a packet from before the fault. A close does not count,
+//! Connects, datagrams and data count, except on the leftovers that the injection has marked. A close does not count,
 //! because an idle client closes too. The exception is the close that `hush` hides after its server has stopped.
 
 use std::collections::BTreeSet;
@@ -16,8 +16,11 @@ impl Observations<'_> {
         if self.fault.kind == Kind::Hush && !self.has_listening_peer() {
             flows.extend(recording.closes.keys().filter(|flow| self.is_close_to_waiting_client(**flow)));
         }
+        let leftovers = &recording.leftovers;
+        flows.retain(|flow| !leftovers.contains(flow) && !leftovers.contains(&flow.reversed()));
 
         let mut hosts = self.first_contacts();
+        hosts.retain(|host| leftovers.iter().all(|flow| flow.source.ip() != *host));
         hosts.extend(flows.into_iter().map(|flow| self.towards_peer(flow).source.ip()));
         hosts.into_iter().map(|host| self.unnamed(host)).collect()
     }

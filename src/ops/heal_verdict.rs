@@ -96,7 +96,9 @@ impl EvidenceReport {
             report.notes.push(ONLY_TRAFFIC_COUNTS.into());
         }
         for (name, evidence) in faults {
-            report.notes.extend(evidence.describe_witnesses(name.as_str()));
+            if let Some(witnesses) = evidence.describe_witnesses(name.as_str()) {
+                log::debug!("{witnesses}");
+            }
             report.problems.extend(evidence.explain(name.as_str()));
         }
 

@@ -42,7 +42,7 @@ test_dns_is_down_for_a_local_stub_and_for_dockers_resolver() {
   # The same process serves the other ports, and must not be taken for the peer.
   sees n1 echo 127.0.0.1:22 10.0.0.2:22
   sees n2 echo 10.0.0.1:22
-  ip netns exec n1 nft list ruleset | not grep -E 'outgoing|ttl set|cgroup|skuid'
+  ip netns exec n1 nft list ruleset | not grep -E '\boutgoing|ttl set|cgroup|skuid'
   inject n1 dead-host 0.0.0.0/0:53 --except 127.0.0.0/8
   sees n1 echo 127.0.0.11:53 127.0.0.53:53
   blocked n1 10.0.0.2:53

@@ -52,6 +52,7 @@ run_steps() {
 }
 
 # Removes what varies between runs. A packet count of 0 stays, and so does curl's error code, but not its wording.
+# A member's link-local address is listed only if the agent has it in its neighbour cache.
 without_measurements() {
   sed -E '
     s/^(curl: \([0-9]+\)).*/\1/
@@ -62,6 +63,7 @@ without_measurements() {
     s/SOME packets?/SOME packets/g
     s/\b(process|term|seed|ack|id) [0-9]+/\1 N/g
     s/(hit by [a-z]+) \(pid [0-9]+\)(, [a-z]+ \(pid [0-9]+\))*/\1/
+    s/, related \((fe80::[0-9a-f:]+(, )?)+\)//
     s/related \([^)]*\)/related/
     s/ +/ /g
   '

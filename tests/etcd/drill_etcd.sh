@@ -73,6 +73,12 @@ test_an_agent_that_requires_no_leader_fails_without_a_quorum() {
 }
 
 # tier: slow
+test_an_election_fails_an_unused_leader_and_then_the_member_in_use() {
+  drill 3 --etcd --max-gap 9s --down 11s --kinds election --request ./works.sh -- ./agent.py --defect pinned
+  holds '[.rounds[1:][] | [.result, .members == ["etcd1"]]] == [["passed", false], ["failed", true]]'
+}
+
+# tier: slow
 test_a_crash_after_the_last_recovery_fails_the_round_and_shows_its_cause() {
   ends 3 playdead drill --etcd --down 10s --kinds all-refused --request ./works.sh --out record -- ./variants.py CrashesLate
   says 'FAILED: exited' 'after the heal' 'service: panic: send on closed channel' 'log: record/output/2.txt'

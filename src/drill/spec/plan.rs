@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use self::Demand::{Failover, Recovery, ShortGaps};
 use self::Step::{
-    AwaitQuorum, Compact, EndLeases, Fault, Flap, FlushLogins, Heal, Isolate, MoveLeader, Node, Restore, Roll,
-    Snapshot, StartUnder, Unplug,
+    AwaitQuorum, Compact, EndLeases, Fault, Flap, FlushLogins, Heal, Isolate, MakeLeader, MoveLeader, Node, Restore,
+    Roll, Snapshot, StartUnder, Unplug,
 };
-use self::Victims::{All, Busiest, FirstContact, InUse, Leader, Majority};
+use self::Victims::{All, Busiest, FirstContact, InUse, Leader, Majority, UnusedThenBusiest};
 use super::DrillKind::{self, DeadHost, DeadProcess, HungProcess};
 use crate::cleanup::verb::Verb::{self, Kill, Pause, Resume, Start};
 
@@ -15,18 +15,20 @@ use crate::cleanup::verb::Verb::{self, Kill, Pause, Resume, Start};
 /// drill does not have.
 #[rustfmt::skip]
 static EVERYWHERE: &[Plan] = &[
-    row("dead-process", InUse,   &[Fault(DeadProcess)],      &[Heal],                     Failover,  "the member in use refuses the service"),
+    row("dead-process", InUse,             &[Fault(DeadProcess)],      &[Heal],                     Failover,  "the member in use refuses the service"),
     // Our rules would let the member execute the service's lease renewals.
-    row("hung-process", InUse,   &[MoveLeader, Node(Pause)], &[Node(Resume)],             Failover,  "the member in use never replies"),
-    row("hung-process", InUse,   &[Fault(HungProcess)],      &[Heal],                     Failover,  "the member in use never replies"),
-    row("dead-host",    InUse,   &[Fault(DeadHost)],         &[Heal],                     Failover,  "the member in use is unreachable"),
-    row("no-quorum",    InUse,   &[Isolate],                 &[Heal],                     Failover,  "the member in use answers, but has no quorum"),
-    row("election",     Leader,  &[Unplug],                  &[Heal],                     Failover,  "the leader's host is dead for everyone"),
-    row("flap-process", Busiest, &[Flap(DeadProcess)],       &[Heal],                     ShortGaps, "dead-process for 2s of every 4s"),
-    row("flap-host",    Busiest, &[Flap(DeadHost)],          &[Heal],                     ShortGaps, "dead-host for 2s of every 4s"),
-    row("all-refused",  All,     &[Fault(DeadProcess)],      &[Heal],                     Recovery,  "every member refuses the service"),
-    row("all-silent",   All,     &[Fault(DeadHost)],         &[Heal],                     Recovery,  "every member is unreachable"),
-    row("all-restart",  All,     &[FlushLogins, Node(Kill)], &[Node(Start), AwaitQuorum], Recovery,  "every member is really killed and started"),
+    row("hung-process", InUse,             &[MoveLeader, Node(Pause)], &[Node(Resume)],             Failover,  "the member in use never replies"),
+    row("hung-process", InUse,             &[Fault(HungProcess)],      &[Heal],                     Failover,  "the member in use never replies"),
+    row("dead-host",    InUse,             &[Fault(DeadHost)],         &[Heal],                     Failover,  "the member in use is unreachable"),
+    row("no-quorum",    InUse,             &[Isolate],                 &[Heal],                     Failover,  "the member in use answers, but has no quorum"),
+    // With the leader that etcd happens to have, a service that cannot fail over would pass two runs of three.
+    row("election",     UnusedThenBusiest, &[MakeLeader, Unplug],      &[Heal],                     Failover,  "the leader's host is dead for everyone"),
+    row("election",     Leader,            &[Unplug],                  &[Heal],                     Failover,  "the leader's host is dead for everyone"),
+    row("flap-process", Busiest,           &[Flap(DeadProcess)],       &[Heal],                     ShortGaps, "dead-process for 2s of every 4s"),
+    row("flap-host",    Busiest,           &[Flap(DeadHost)],          &[Heal],                     ShortGaps, "dead-host for 2s of every 4s"),
+    row("all-refused",  All,               &[Fault(DeadProcess)],      &[Heal],                     Recovery,  "every member refuses the service"),
+    row("all-silent",   All,               &[Fault(DeadHost)],         &[Heal],                     Recovery,  "every member is unreachable"),
+    row("all-restart",  All,               &[FlushLogins, Node(Kill)], &[Node(Start), AwaitQuorum], Recovery,  "every member is really killed and started"),
 ];
 
 /// These join the default in the private lab.
@@ -67,6 +69,8 @@ pub(crate) enum Victims {
     InUse,
     /// The member with the service's watch, or else with most of its traffic.
     Busiest,
+    /// A member that the service does not use, if there is one, and then the busiest member.
+    UnusedThenBusiest,
     /// Just enough of the other members to leave the busiest member without a quorum.
     Majority,
     /// The member that the service contacts first when it starts.
@@ -95,6 +99,8 @@ pub(in crate::drill) enum Step {
     Roll,
     /// Makes sure that the failure causes no election, which would renew every lease.
     MoveLeader,
+    /// Makes sure that the failure causes an election.
+    MakeLeader,
     /// With `--etcd-auth`, makes sure that a restart loses the tokens.
     FlushLogins,
     AwaitQuorum,
@@ -231,6 +237,11 @@ impl Plan {
         })
     }
 
+    /// Otherwise, the first turn that passes is the last.
+    pub(in crate::drill) fn needs_every_turn(&self) -> bool {
+        matches!(self.victims, InUse | UnusedThenBusiest)
+    }
+
     /// Such rounds come last, because a service may not work a second time.
     pub(crate) fn starts_service(&self) -> bool {
         self.complication() == Some(Complication::Start)
@@ -254,7 +265,7 @@ impl Step {
             Isolate | Unplug => vec![Need::Access],
             Node(verb) => vec![Need::Access, Need::Verb(verb)],
             Roll => vec![Need::Access, Need::Verb(Verb::Stop), Need::Verb(Start)],
-            MoveLeader | EndLeases | Compact => vec![Need::PrivateLab],
+            MoveLeader | MakeLeader | EndLeases | Compact => vec![Need::PrivateLab],
             Snapshot | Restore => vec![Need::PrivateLab, Need::SnapshotTools],
         }
     }

@@ -71,7 +71,11 @@ impl EtcdProgress {
     }
 
     fn turns(&self, plan: &Plan) -> usize {
-        if plan.victims == Victims::InUse { self.members_in_use } else { 1 }
+        match plan.victims {
+            Victims::InUse => self.members_in_use,
+            Victims::UnusedThenBusiest if self.members_in_use == 1 => 2,
+            _ => 1,
+        }
     }
 }
 

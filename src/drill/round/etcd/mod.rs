@@ -31,7 +31,7 @@ use crate::drill::context::RoundContext;
 use crate::drill::etcd::{CensusLog, Etcd, GrantedLease, HealthLog, LeaseId};
 use crate::drill::judge::Pace;
 use crate::drill::judge::etcd::{Counts, Grace, WatchOwners};
-use crate::drill::spec::{Plan, Round, Victims};
+use crate::drill::spec::{Plan, Round};
 use crate::inject::Sockets;
 use crate::record::outcome::{Note, Outcome};
 use crate::record::{RoundReport, RoundResult};
@@ -151,7 +151,7 @@ impl<'a> EtcdRounds<'a> {
         Self { client: None, state }
     }
 
-    /// Whether the round that has just run needs another turn, for another member that the service uses.
+    /// Whether the round that has just run needs another turn, for another member.
     pub(in crate::drill) fn has_pending_turn(&self) -> bool {
         !self.state.turns.pending.is_empty()
     }
@@ -185,10 +185,7 @@ impl<'a> EtcdRounds<'a> {
             Some(plan) => RoundReport { kind: plan.name, ..Turn { execution, state: &mut self.state, plan }.run()? },
             None => self.state.without_fault(execution)?,
         };
-        record_report(
-            context,
-            self.state.turns.conclude(report, plan.is_some_and(|plan| plan.victims == Victims::InUse)),
-        )
+        record_report(context, self.state.turns.conclude(report, plan.is_some_and(Plan::needs_every_turn)))
     }
 
     /// Ends the service, if drill has started it.
@@ -278,14 +275,26 @@ impl Turns {
         member
     }
 
+    /// The service may move during the first turn, so the second takes the member that is the busiest by then.
+    fn take_unused_then_busiest(&mut self, unused: Option<String>, busiest: String) -> String {
+        let is_second_turn = self.pending.pop().is_some();
+        match unused {
+            Some(member) if !is_second_turn => {
+                self.pending.push(busiest);
+                member
+            }
+            _ => busiest,
+        }
+    }
+
     /// A turn that has not affected a working service is skipped if another one tests the round. Any other turn that
     /// does not pass is the last.
-    fn conclude(&mut self, mut report: RoundReport, tests_each_member: bool) -> RoundReport {
+    fn conclude(&mut self, mut report: RoundReport, needs_every_turn: bool) -> RoundReport {
         if is_harmless_miss(&report) && (self.has_passed || !self.pending.is_empty()) {
             report = report.with_outcome(Outcome::NotUsed);
         }
         self.has_passed |= report.result == RoundResult::Passed;
-        let is_complete = self.pending.is_empty() || (self.has_passed && !tests_each_member);
+        let is_complete = self.pending.is_empty() || (self.has_passed && !needs_every_turn);
         if is_complete || matches!(report.result, RoundResult::Failed | RoundResult::Untested) {
             *self = Self::default();
         }

@@ -88,6 +88,7 @@ impl Turn<'_, '_> {
             Step::Node(verb) => self.apply(verb, victims)?,
             Step::Roll => self.roll(victims)?,
             Step::MoveLeader => self.move_leader_off(victims)?,
+            Step::MakeLeader => self.make_leader(&victims[0])?,
             Step::FlushLogins => self.flush_logins()?,
             Step::AwaitQuorum => executed.at = self.await_quorum()?,
             Step::EndLeases => executed = self.end_leases()?,
@@ -226,7 +227,6 @@ impl Turn<'_, '_> {
         Ok(is_down)
     }
 
-    /// The new leader renews every lease as well, so this waits until the service has renewed its own.
     fn move_leader_off(&mut self, victims: &[String]) -> Result<()> {
         let etcd = self.state.etcd;
         let Some(leader) = self.wait_for_steady_cluster()?.filter(|leader| victims.contains(leader)) else {
@@ -235,20 +235,34 @@ impl Turn<'_, '_> {
         let others = etcd.names().into_iter().filter(|member| !victims.contains(member));
         let successor =
             others.min_by_key(|member| self.state.turns.pending.contains(member)).context("no other member")?;
+        self.transfer_leadership(&leader, &successor);
 
-        self.state.previous = self.plan.name;
-        self.execution.phase(&format!("moving the leadership from {leader} to {successor}"));
-        if let Err(error) =
-            self.execution.while_polling(|| etcd.member(&leader)?.move_leader_to(&etcd.member(&successor)?))
-        {
-            // The turn notices if the victim still leads.
-            self.execution.context.record.note(format!("cannot move the leadership off {leader}: {error:#}"));
-        }
-        self.state.disturbed = Instant::now();
-
+        // The new leader renews every lease as well, so wait until the service has renewed its own.
         let moved = self.execution.client.now();
         let census = self.state.census;
         self.execution.wait(|log, now| are_leases_renewed(&census.since(log.start), moved, now))
+    }
+
+    fn make_leader(&mut self, victim: &str) -> Result<()> {
+        if let Some(leader) = self.wait_for_steady_cluster()?
+            && leader != victim
+        {
+            self.transfer_leadership(&leader, victim);
+        }
+        Ok(())
+    }
+
+    fn transfer_leadership(&mut self, leader: &str, successor: &str) {
+        let etcd = self.state.etcd;
+        self.state.previous = self.plan.name;
+        self.execution.phase(&format!("moving the leadership from {leader} to {successor}"));
+        if let Err(error) =
+            self.execution.while_polling(|| etcd.member(leader)?.move_leader_to(&etcd.member(successor)?))
+        {
+            // The turn notices if the wrong member leads.
+            self.execution.context.record.note(format!("cannot move the leadership off {leader}: {error:#}"));
+        }
+        self.state.disturbed = Instant::now();
     }
 
     fn await_quorum(&mut self) -> Result<Duration> {

@@ -9,7 +9,7 @@ use super::usage::connected;
 use super::{Executed, Stop, Turn, is_harmless_miss};
 use crate::drill::judge::FaultHistory;
 use crate::drill::judge::etcd::{BeforeFailure, Observations, Recording};
-use crate::drill::spec::{Demand, DrillKind, Effect, Step, Victims};
+use crate::drill::spec::{Demand, DrillKind, Effect, Step};
 use crate::record::{RoundReport, RoundResult};
 
 /// Limits how often the judge is asked.
@@ -124,7 +124,7 @@ impl Turn<'_, '_> {
         let has_wrong_leader = if victims.contains(&leader) {
             self.plan.begin.contains(&Step::MoveLeader)
         } else {
-            self.plan.victims == Victims::Leader
+            self.plan.effect() == Effect::Deposed
         };
         if has_error || has_wrong_leader { Err(Stop::Retry) } else { Ok(()) }
     }
@@ -201,7 +201,7 @@ impl Turn<'_, '_> {
         let plans = self.execution.drill.etcd_plans().iter();
         let mut later = plans.skip_while(|plan| plan.name != self.plan.name).skip(1);
         let next = later.find(|plan| self.state.etcd.check_needs(plan).is_ok());
-        let has_next_turn = self.plan.victims == Victims::InUse && !self.state.turns.pending.is_empty();
+        let has_next_turn = self.plan.needs_every_turn() && !self.state.turns.pending.is_empty();
         !has_next_turn && next.is_none_or(|plan| plan.starts_service())
     }
 

@@ -184,6 +184,11 @@ impl Turn<'_, '_> {
             Victims::Leader => vec![self.state.health.leader().ok_or(Stop::Retry)?],
             Victims::InUse => vec![self.state.turns.take(&roles.members_in_use)],
             Victims::Busiest => vec![self.state.turns.take(&self.busiest_first(&roles, &with_watch))],
+            Victims::UnusedThenBusiest => {
+                let unused = self.unused_member(&roles);
+                let busiest = self.busiest_first(&roles, &with_watch).remove(0);
+                vec![self.state.turns.take_unused_then_busiest(unused, busiest)]
+            }
             Victims::Majority => majority_without(etcd.names(), &self.busiest_first(&roles, &with_watch)[0]),
             Victims::FirstContact => vec![self.usual_start()?.first_contact.clone()],
         };
@@ -204,6 +209,12 @@ impl Turn<'_, '_> {
             has_watch_on_victim: affected.iter().any(|member| with_watch.contains(member)),
             roles,
         })
+    }
+
+    /// Prefers the leader, which saves a transfer of the leadership.
+    fn unused_member(&self, roles: &MemberRoles) -> Option<String> {
+        let mut members = self.state.health.leader().into_iter().chain(self.state.etcd.names());
+        members.find(|member| !roles.members_in_use.contains(member))
     }
 
     /// The members in use: first those with a busy watch, then those with a quiet one, and each by their traffic.

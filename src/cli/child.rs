@@ -21,6 +21,7 @@ use crate::fault::ProgramScope;
 use crate::linux::process::child::spawn_prepared;
 use crate::linux::process::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
 use crate::linux::process::signals::{Signals, is_wake, note_ctrl_c};
+use crate::linux::process::table::ProcessTable;
 use crate::ops::{Executor, Inside, TargetSelector, Targets};
 use crate::session::sudo;
 
@@ -67,6 +68,12 @@ impl Command {
             sudo_enter::sudo_command()?;
         }
         Ok(())
+    }
+
+    /// Whether the command runs inside a target that has no process right now.
+    pub(super) fn has_empty_target(&self) -> bool {
+        let Some(inside) = &self.inside else { return false };
+        inside.open().and_then(|ns| ns.id()).is_ok_and(|id| ProcessTable::default().is_netns_empty(id))
     }
 
     /// Builds the `--then` command. It keeps playdead's privileges because it has to stop the peer process.

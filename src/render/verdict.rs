@@ -1,7 +1,6 @@
 //! Renders the last line of a run with a COMMAND.
 
 use super::flap;
-use crate::fault::ProgramScope;
 use crate::inject::{FaultEvidence, HealedFault};
 
 /// The packets that a fault has matched, if they are hits.
@@ -11,8 +10,8 @@ pub(crate) fn counts(evidence: &FaultEvidence) -> String {
 }
 
 /// The verdict of a tested fault, with its evidence.
-pub(crate) fn tested(healed: &HealedFault, scope: Option<&ProgramScope>) -> String {
-    let mut parts = vec![healed.evidence.describe_hits(scope)];
+pub(crate) fn tested(healed: &HealedFault, only_source: Option<String>) -> String {
+    let mut parts = vec![healed.evidence.describe_hits(only_source)];
     parts.extend(healed.flap.as_ref().map(|report| format!("the fault was {}", flap::activity(report))));
     parts.push(counts(&healed.evidence));
     format!("tested: {}", parts.join("; "))

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::witness::{UnreadCloses, Witness, Witnesses};
-use crate::fault::{Contact, Ports, ProgramScope, list_at_most};
+use crate::fault::{Contact, Ports, list_at_most};
 use crate::inject::read::counters::Packets;
 use crate::inject::slow::Dropped;
 use crate::strict;
@@ -164,11 +164,11 @@ impl FaultEvidence {
         Some(format!("{name} was {}", self.describe_hits(None)))
     }
 
-    /// The evidence for [`Verdict::Tested`]. `scope` is the only program that could hit the fault, if there is one.
-    pub(crate) fn describe_hits(&self, scope: Option<&ProgramScope>) -> String {
+    /// The evidence for [`Verdict::Tested`]. `only_source` names the only local program that could hit the fault.
+    pub(crate) fn describe_hits(&self, only_source: Option<String>) -> String {
         let names = self.witness_names();
         let programs = if names.is_empty() {
-            scope.map_or_else(|| UNNAMED_WITNESS.into(), ProgramScope::subject)
+            only_source.unwrap_or_else(|| UNNAMED_WITNESS.into())
         } else {
             list_at_most(MAX_LISTED, &names, ", ")
         };

@@ -63,6 +63,14 @@ impl ProcessTable {
         self.pids().iter().copied().filter(is_inside).collect()
     }
 
+    /// Whether every running process is known to be in another namespace. Only root can tell.
+    pub(crate) fn is_netns_empty(&self, id: NetnsId) -> bool {
+        self.pids().iter().all(|pid| match NetNs::id_at(&NetNs::path_of_pid(*pid)) {
+            Ok(own) => own != id,
+            Err(_) => Stat::of(*pid).is_none_or(|stat| stat.has_exited()),
+        })
+    }
+
     /// `roots`, followed by their running descendants, parents first. A descendant that `is_left_out` selects is omitted
     /// together with its own descendants.
     pub(crate) fn with_descendants(

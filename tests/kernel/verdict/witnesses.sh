@@ -473,3 +473,19 @@ test_a_busy_client_that_is_reset_at_once_counts() {
   }
   each_view busy
 }
+
+test_the_command_is_named_only_if_no_other_local_program_could_hit_the_fault() {
+  hosts 2
+  hit_by() {
+    ends 7 playdead dead-process 10.0.0.2:80 --netns n1 "${@:2}" curl -s 10.0.0.2
+    says "tested: hit by $1;"
+  }
+  hit_by 'the command' --inside --
+  hit_by 'an unidentified local program' --privileged -- ip netns exec n1
+
+  program 1 bystander
+  hit_by 'the command' --inside --scope command --
+  hit_by 'an unidentified local program' --inside --
+  # The bystander is gone by the end.
+  hit_by 'an unidentified local program' --inside -- sh -c "kill -9 ${pids[bystander]}"'; sleep 0.5; exec "$@"' sh
+}

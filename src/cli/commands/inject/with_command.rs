@@ -13,7 +13,7 @@ use crate::cli::child::{Command, Running};
 use crate::cli::privileges::is_other_namespace;
 use crate::cli::{logging, out};
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND};
-use crate::fault::Kind;
+use crate::fault::{Kind, ProgramScope};
 use crate::inject::{Cause, EarlyEnd, FaultEvidence, HealedFault, Verdict};
 use crate::linux::process::signals::{CTRL_C_CODE, Signals, is_terminating, is_wake};
 use crate::ops::Subject;
@@ -28,18 +28,19 @@ const HUSH_NEEDS_STOP: &str =
 
 impl Invocation<'_> {
     pub(super) fn run_command(&self, command: &Command) -> Result<ExitCode> {
+        let starts_alone = self.has_empty_target();
         if let Some(after) = self.args.after {
-            return self.inject_after(after, command);
+            return self.inject_after(after, command, starts_alone);
         }
         let (fault, signals) = self.inject(HeldUntil::CommandExits)?;
         match self.start_command(command) {
-            Ok(running) => self.finish_command(running, fault, signals),
+            Ok(running) => self.finish_command(running, fault, signals, starts_alone),
             Err(error) => Err(fault.handle.roll_back(error)),
         }
     }
 
     /// Starts the command first.
-    fn inject_after(&self, delay: Duration, command: &Command) -> Result<ExitCode> {
+    fn inject_after(&self, delay: Duration, command: &Command, starts_alone: bool) -> Result<ExitCode> {
         let mut signals = Signals::catch()?;
         let mut running = self.start_command(command)?;
 
@@ -53,7 +54,7 @@ impl Invocation<'_> {
 
         match self.inject(HeldUntil::CommandExits) {
             // Only this queue has the signals that arrived during planning.
-            Ok((fault, _)) => self.finish_command(running, fault, signals),
+            Ok((fault, _)) => self.finish_command(running, fault, signals, starts_alone),
             Err(error) => {
                 out::note("the fault could not be injected; sending SIGTERM to the command");
                 running.stop(&mut signals)?;
@@ -67,7 +68,13 @@ impl Invocation<'_> {
     }
 
     /// Heals at the planned end, when the command exits, at the first terminating signal, or for a replacement.
-    fn finish_command(&self, mut running: Running, mut fault: HeldFault, mut signals: Signals) -> Result<ExitCode> {
+    fn finish_command(
+        &self,
+        mut running: Running,
+        mut fault: HeldFault,
+        mut signals: Signals,
+        starts_alone: bool,
+    ) -> Result<ExitCode> {
         let mut is_reported = false;
         let exit = loop {
             let exit = running.wait_until(&mut signals, fault.next_wake(), |origin| {
@@ -92,12 +99,19 @@ impl Invocation<'_> {
         let code = running.wait(&mut signals, |_| {})?;
 
         let healed = self.report_end(&mut fault)?;
-        self.report_verdict(&fault.name, &healed, code, early_heal);
+        self.report_verdict(&fault.name, &healed, code, early_heal, starts_alone);
         Ok(self.exit_code(code, &healed.evidence))
     }
 
     /// `code` is the command's exit code.
-    fn report_verdict(&self, name: &str, healed: &HealedFault, code: u8, early_heal: Option<String>) {
+    fn report_verdict(
+        &self,
+        name: &str,
+        healed: &HealedFault,
+        code: u8,
+        early_heal: Option<String>,
+        starts_alone: bool,
+    ) {
         let evidence = &healed.evidence;
         let has_failed = !matches!(code, 0 | CTRL_C_CODE);
         if has_failed || evidence.verdict() != Verdict::Tested {
@@ -107,7 +121,7 @@ impl Invocation<'_> {
         match evidence.verdict() {
             Verdict::Tested => {
                 let suffix = early_heal.map(|text| format!("; {text}")).unwrap_or_default();
-                out::error(&(tested(healed, self.injection.scope()) + &suffix));
+                out::error(&(tested(healed, self.only_local_source(starts_alone)) + &suffix));
             }
             // A command that could not be started explains the missing hits.
             Verdict::Untested if matches!(code, NOT_EXECUTABLE | NOT_FOUND) => {}
@@ -127,6 +141,18 @@ impl Invocation<'_> {
                 }
             }
         }
+    }
+
+    /// Names the only program in the target that could hit the fault, if there is one.
+    fn only_local_source(&self, starts_alone: bool) -> Option<String> {
+        if starts_alone && self.then.is_none() && self.has_empty_target() {
+            return Some("the command".into());
+        }
+        self.injection.scope().map(ProgramScope::subject)
+    }
+
+    fn has_empty_target(&self) -> bool {
+        self.command.as_ref().is_some_and(Command::has_empty_target)
     }
 
     fn is_hush(&self) -> bool {

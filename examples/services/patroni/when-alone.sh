@@ -1,3 +1,3 @@
 #!/bin/sh
 # If the TTL outlasts the fault, always.sh sees no expiry and passes. This check then fails.
-! ./works.sh
+! ./is-primary.sh

@@ -1,6 +1,7 @@
 """The command line."""
 
 import argparse
+from pathlib import Path
 
 from etcd_tables import evidence, prepare
 from etcd_tables.command import FILTER_HELP, Command, positive_number
@@ -8,6 +9,7 @@ from etcd_tables.prepare import ROOT
 
 from . import page, results
 from .catalog import PROGRAMS, ROUNDS
+from .real import is_compared
 
 DEFAULT_JOBS = 4
 DESCRIPTION = """\
@@ -15,16 +17,22 @@ Runs `playdead drill --etcd` on the programs in examples/services, and prints
 the results as tables. Without --program or --round, a run that exits with 0
 also replaces the tables in docs/evidence/etcd-services.md.
 
-A round that does not pass runs three times, and then up to three times
-under the real failure. Installs what is missing, builds playdead, and calls
-sudo when needed."""
+A round that does not pass runs three times. A simulated round then runs
+under the real failure, up to three times until that agrees. Only the passes
+with fixed settings are not compared. Installs what is missing, builds
+playdead, and calls sudo when needed. A full run takes hours."""
 EXIT_CODES = """\
 exit codes:
   0  every round has a verdict, even if programs failed
   1  error
   2  usage error
-  3  a round was untested in every run, or the real failure did not confirm it"""
+  3  a round is untested or unfinished, or the real failure did not confirm it"""
 COMMAND = Command("etcd-services", DESCRIPTION, EXIT_CODES)
+
+
+def records_directory(text: str) -> Path:
+    COMMAND.read_records(results.load, Path(text))
+    return Path(text).resolve()
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -32,7 +40,11 @@ def parse_arguments() -> argparse.Namespace:
     add("--program", action="append", choices=PROGRAMS, metavar="NAME", help=FILTER_HELP)
     add("--round", action="append", choices=ROUNDS, metavar="NAME", help=FILTER_HELP)
     add("--jobs", type=positive_number, metavar="N", help=f"run N drills at the same time [default: {DEFAULT_JOBS}]")
-    return COMMAND.parse_with_common_options(results.load)
+    add("--resume", type=records_directory, metavar="DIR", help="measure only what the records in DIR lack")
+    args = COMMAND.parse_with_common_options(results.load)
+    if args.resume and args.out:
+        COMMAND.error("--resume cannot be used with --out")
+    return args
 
 
 def install(programs: list[str], playdead: str, commit: str) -> dict[str, str]:
@@ -45,30 +57,33 @@ def install(programs: list[str], playdead: str, commit: str) -> dict[str, str]:
 def measure(args: argparse.Namespace) -> results.Results:
     programs = [name for name in PROGRAMS if name in (args.program or PROGRAMS)]
     rounds = [name for name in ROUNDS if name in (args.round or ROUNDS)]
-    records = COMMAND.create_records(args.out or ROOT / "target/etcd-services/records")
+    records = args.resume or COMMAND.create_records(args.out or ROOT / "target/etcd-services/records")
     commit = evidence.measured_commit(args.playdead)
-    playdead = args.playdead or prepare.build_playdead()
+    # A debug build would take the CPU time that the services need.
+    playdead = args.playdead or prepare.build_playdead(["--release"])
     results.save_versions(install(programs, playdead, commit), records)
 
-    COMMAND.say(f"the records are in {records}")
+    COMMAND.say(f"the records are in {records}; pass that to --resume after an interruption")
     arguments = [playdead, ",".join(programs), ",".join(rounds), str(args.jobs or DEFAULT_JOBS), str(records)]
     prepare.run_isolated(*prepare.python_module("etcd_services.measure"), *arguments)
     return results.load(records)
 
 
 def report(observed: results.Results) -> int:
-    text = page.render(observed)
-    print(text)
+    failures = page.render_failures(observed)
+    details = page.render_details(observed)
+    print(f"{failures}\n\n{details}")
 
     exit_code = 0
     for service, row in observed.rows.items():
         for name, cell in row.items():
-            if cell.doubt:
-                COMMAND.say(f"{service.name}, {name}: {cell.doubt}")
+            if doubt := cell.doubt(is_compared(service, name, cell)):
+                COMMAND.say(f"{service.name}, {name}: {doubt}")
                 exit_code = 3
 
     if exit_code == 0 and page.is_complete(observed):
-        evidence.publish("etcd-services.md", "scripts/etcd-services", text)
+        evidence.publish("etcd-services.md", "scripts/etcd-services (failures)", failures)
+        evidence.publish("etcd-services.md", "scripts/etcd-services", details)
     return exit_code
 
 

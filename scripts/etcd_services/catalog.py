@@ -7,24 +7,31 @@ from etcd_tables.prepare import ROOT
 EXAMPLES = ROOT / "examples/services"
 INSTALLED = ROOT / "target/tools/services"
 
-MEMBER_ROUNDS = ["dead-process", "hung-process", "dead-host", "no-quorum", "election", "flap-process", "flap-host"]
-CLUSTER_ROUNDS = ["all-refused", "all-silent", "all-restart"]
-ROUNDS = MEMBER_ROUNDS + CLUSTER_ROUNDS
+FAILOVER_ROUNDS = ["dead-process", "hung-process", "dead-host", "no-quorum", "election"]
+REPEATED_ROUNDS = ["flap-process", "flap-host", "rolling-restart"]
+OUTAGE_ROUNDS = ["all-refused", "all-silent", "all-restart", "majority-down", "long-outage", "restore"]
+START_ROUNDS = ["start-member-down", "start-alone"]
+ROUNDS = FAILOVER_ROUNDS + REPEATED_ROUNDS + OUTAGE_ROUNDS + START_ROUNDS
+# Each group is one drill, so an interruption loses little. The slowest come first.
+ROUND_GROUPS = [FAILOVER_ROUNDS, OUTAGE_ROUNDS, START_ROUNDS, REPEATED_ROUNDS]
 
-# A cell that has not passed runs this often.
+VARIANTS = ["defaults", "fixed"]
+
+# A round that has not passed runs this often. So does a real failure that disagrees with drill.
 MAX_RUNS = 3
 
 
 @dataclass(frozen=True)
 class Program:
     title: str
-    # Empty if no setting helps.
+    # Empty if we know no setting that helps.
     settings: str = ""
 
 
 # The keys are the directories in examples/services. The slowest come first.
 PROGRAMS = {
     "kube-apiserver": Program("kube-apiserver"),
+    "vault": Program("Vault"),
     "patroni": Program("Patroni", "`loop_wait: 5` and `retry_timeout: 5`"),
     "etcdctl-lock": Program(
         "etcdctl lock",
@@ -42,7 +49,7 @@ PROGRAMS = {
 
 @dataclass(frozen=True)
 class Service:
-    """One row of a table."""
+    """A program with one set of settings."""
 
     program: str
     variant: str

@@ -1,4 +1,4 @@
-"""Runs a service's own drill.sh, and repeats the rounds that did not pass."""
+"""Runs a service's own drill.sh, and reads its verdicts."""
 
 import json
 import subprocess
@@ -7,16 +7,15 @@ from typing import Any
 
 from etcd_tables.command import INTERRUPTED
 
-from .catalog import CLUSTER_ROUNDS, MAX_RUNS
+from .catalog import OUTAGE_ROUNDS
 from .example import Example
-from .results import Cell, Row, Run
+from .results import Run
 
 
 def run_of_pass(turn: Any) -> Run:
-    if turn["kind"] in CLUSTER_ROUNDS:
+    if turn["kind"] in [*OUTAGE_ROUNDS, "start-alone"]:
         return Run("passed", "{} s", turn["recovery_ms"] / 1000)
-    is_on_follower = turn["kind"] == "election" and turn["members"][0] not in turn["members_in_use"]
-    return Run("passed", "{} s, on a follower" if is_on_follower else "{} s", turn["longest_gap_ms"] / 1000)
+    return Run("passed", "{} s", turn["longest_gap_ms"] / 1000)
 
 
 def run_of(turns: list[Any]) -> Run:
@@ -60,15 +59,3 @@ def drill(example: Example, rounds: list[str], record: Path) -> dict[str, Run]:
     if finished.returncode == INTERRUPTED:
         raise KeyboardInterrupt
     return runs_of(read_turns(record), rounds, finished.returncode)
-
-
-def measure_row(example: Example, rounds: list[str], records: Path) -> Row:
-    first = drill(example, rounds, records / "drill-1")
-    row = {name: Cell([run]) for name, run in first.items()}
-
-    repeated = [name for name, run in first.items() if run.result != "passed"]
-    if repeated:
-        for number in range(2, MAX_RUNS + 1):
-            for name, run in drill(example, repeated, records / f"drill-{number}").items():
-                row[name].runs.append(run)
-    return row

@@ -24,10 +24,13 @@ class Example:
     environment: dict[str, str]
     # From the arguments of drill.sh.
     is_privileged: bool
+    has_tls: bool
+    has_auth: bool
     limit: int
+    recovery_limit: int
     always: str | None
     when_alone: str | None
-    setup: str | None = None
+    setup: str | None
 
     @property
     def user(self) -> str:
@@ -53,19 +56,27 @@ def directory_with_playdead(binary: str) -> Iterator[str]:
         yield directory
 
 
+def seconds(text: str) -> int:
+    return int(text.removesuffix("s"))
+
+
 def read_example(directory: Path, environment: dict[str, str]) -> Example:
     """Runs drill.sh with `echo` as its playdead."""
     with directory_with_playdead("/bin/echo") as stub:
         command = subprocess.check_output(["./drill.sh"], cwd=directory, env={**environment, "PATH": stub}, text=True)
 
     parser = argparse.ArgumentParser("drill.sh", allow_abbrev=False)
-    parser.add_argument("--privileged", action="store_true")
-    parser.add_argument("--max-gap", type=lambda text: int(text.removesuffix("s")), default=DEFAULT_LIMIT)
+    parser.add_argument("--privileged", dest="is_privileged", action="store_true")
+    parser.add_argument("--etcd-tls", dest="has_tls", action="store_true")
+    parser.add_argument("--etcd-auth", dest="has_auth", action="store_true")
+    parser.add_argument("--max-gap", dest="limit", type=seconds, default=DEFAULT_LIMIT)
+    parser.add_argument("--recover-within", dest="recovery_limit", type=seconds)
     parser.add_argument("--always")
     parser.add_argument("--when-alone")
     parser.add_argument("--setup")
     args, _ = parser.parse_known_args(command.split())
-    return Example(directory, environment, args.privileged, args.max_gap, args.always, args.when_alone, args.setup)
+    args.recovery_limit = args.recovery_limit or args.limit
+    return Example(directory, environment, **vars(args))
 
 
 @contextmanager

@@ -1,11 +1,14 @@
-"""Measures the services, as root in private namespaces. Adds their rows to the results in RECORDS.
+"""Measures what the results in RECORDS lack, as root in private namespaces, and saves each run as soon as it ends.
 
 python3 -m etcd_services.measure PLAYDEAD PROGRAMS ROUNDS JOBS RECORDS
 """
 
+import itertools
+import json
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from pathlib import Path
 
 from etcd_tables.command import INTERRUPTED, give_to_owner
@@ -13,44 +16,65 @@ from etcd_tables.lab import in_lab
 from etcd_tables.prepare import python_module, run_isolated
 
 from . import drills, results
-from .catalog import MAX_RUNS, Service, services
+from .catalog import ROUND_GROUPS, Service, services
 from .example import prepared
-from .real import can_confirm
-from .results import Run
+from .real import is_compared
+from .results import Cell, Run
 
 
-def run_real(playdead: str, service: Service, name: str, directory: Path) -> None:
-    """Each round gets a new lab, so that no process, key or address of an earlier one is left."""
-    arguments = [playdead, service.program, service.variant, name, str(directory)]
-    try:
-        run_isolated(*in_lab(playdead), *python_module("etcd_services.real"), *arguments)
-    except subprocess.CalledProcessError as error:
-        if error.returncode == INTERRUPTED:
-            raise KeyboardInterrupt from error
-        print(f"{service.name}, {name}: the real failure gave no result", file=sys.stderr)
+@dataclass(frozen=True)
+class Batch:
+    """Rounds of one service that share their drills."""
+
+    playdead: str
+    service: Service
+    rounds: list[str]
+    directory: Path
+
+    def unused_record(self, prefix: str) -> Path:
+        paths = (self.directory / f"{prefix}-{number}" for number in itertools.count(1))
+        return next(path for path in paths if not path.with_suffix(".log").exists())
+
+    def run_drill(self, rounds: list[str]) -> dict[str, Run]:
+        with prepared(self.service, self.playdead) as example:
+            return drills.drill(example, rounds, self.unused_record(f"drill-{self.rounds[0]}"))
+
+    def run_real(self, name: str) -> Run:
+        """Each round gets a new lab, so that no process, key or address of an earlier one is left."""
+        record = self.unused_record(f"real-{name}")
+        arguments = [self.playdead, self.service.program, self.service.variant, name, str(record)]
+        try:
+            run_isolated(*in_lab(self.playdead), *python_module("etcd_services.real"), *arguments)
+        except subprocess.CalledProcessError as error:
+            if error.returncode == INTERRUPTED:
+                raise KeyboardInterrupt from error
+            return Run("untested", "no result")
+        return Run(**json.loads(record.with_suffix(".json").read_text()))
+
+    def measure(self) -> None:
+        self.directory.mkdir(exist_ok=True)
+        saved = results.load_row(self.directory)
+        row = {name: saved.get(name, Cell()).to_resume() for name in self.rounds}
+
+        while missing := [name for name, cell in row.items() if cell.needs_drill]:
+            for name, run in self.run_drill(missing).items():
+                row[name].runs.append(run)
+            results.save_cells(row, self.directory)
+
+        for name, cell in row.items():
+            while is_compared(self.service, name, cell) and cell.needs_real:
+                cell.real.append(self.run_real(name))
+                results.save_cells(row, self.directory)
+        print(f"{self.service.name}: finished {', '.join(self.rounds)}", file=sys.stderr)
 
 
-def confirm(playdead: str, service: Service, name: str, directory: Path) -> None:
-    """A failure can depend on the member that a request happens to reach."""
-    for _ in range(MAX_RUNS):
-        run_real(playdead, service, name, directory)
-        if results.load_row(directory)[name].is_confirmed:
-            return
-
-
-def measure(playdead: str, service: Service, rounds: list[str], records: Path) -> None:
-    directory = records / service.name
-    directory.mkdir()
-    with prepared(service, playdead) as example:
-        row = drills.measure_row(example, rounds, directory)
-
-    to_confirm = [name for name, cell in row.items() if can_confirm(name, cell, example)]
-    for name in to_confirm:
-        row[name].real = Run("untested", "no result")
-    results.save_row(row, directory)
-    for name in to_confirm:
-        confirm(playdead, service, name, directory)
-    print(f"{service.name}: done", file=sys.stderr)
+def batches(playdead: str, programs: list[str], rounds: list[str], records: Path) -> list[Batch]:
+    """Neighbours in the list are different services, so that the heaviest one does not run beside itself."""
+    found = []
+    for group in ROUND_GROUPS:
+        if selected := [name for name in group if name in rounds]:
+            found += [Batch(playdead, service, selected, records / service.name) for service in services(programs)]
+    return found
 
 
 def main() -> None:
@@ -58,8 +82,7 @@ def main() -> None:
     records = Path(directory)
     try:
         with ThreadPoolExecutor(int(jobs)) as pool:
-            selected = services(programs.split(","))
-            list(pool.map(lambda service: measure(playdead, service, rounds.split(","), records), selected))
+            list(pool.map(Batch.measure, batches(playdead, programs.split(","), rounds.split(","), records)))
     except KeyboardInterrupt:
         sys.exit(INTERRUPTED)
     finally:

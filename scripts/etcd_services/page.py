@@ -1,14 +1,42 @@
-"""Renders results as Markdown, for the generated part of docs/evidence/etcd-services.md."""
+"""Renders results as Markdown, for the two generated parts of docs/evidence/etcd-services.md."""
 
-from etcd_tables.markdown import UNTESTED, Result, Verdict, render_cell, table
+from etcd_tables.markdown import UNTESTED, Result, Verdict, paragraph, render_cell, table
 
-from .catalog import CLUSTER_ROUNDS, MEMBER_ROUNDS, PROGRAMS, ROUNDS, Service, services
+from .catalog import PROGRAMS, ROUNDS, VARIANTS, Service, services
 from .real import COUNTERPARTS
-from .results import Cell, Results, Run
+from .results import Cell, Results, Row, Run
+
+# By their causes, the worst first.
+SYMPTOMS = {
+    "check": "Acts without its lock or key",
+    "exit": "Exits",
+    "failover": "Does not fail over in time",
+    "recovery": "Does not recover in time",
+}
 
 
-def row_title(service: Service) -> str:
-    return f"{PROGRAMS[service.program].title}, {service.variant}"
+def failed_rounds(row: Row, cause: str) -> str:
+    """A round is listed once, under its worst cause."""
+    names = []
+    for name, cell in row.items():
+        causes = [known for known in SYMPTOMS if any(run.cause == known for run in cell.runs)]
+        if causes[:1] == [cause]:
+            failed = cell.count("failed")
+            names.append(name if failed == len(cell.runs) else f"{name} ({failed} of {len(cell.runs)} runs)")
+    return ", ".join(names)
+
+
+def render_failures(results: Results) -> str:
+    lines = []
+    for name, program in PROGRAMS.items():
+        rows = [results.rows.get(Service(name, variant), {}) for variant in VARIANTS]
+        for cause, symptom in SYMPTOMS.items():
+            if any(failed_rounds(row, cause) for row in rows):
+                cells = [failed_rounds(row, cause) or ("none" if row else "-") for row in rows]
+                lines.append([program.title, symptom, *cells])
+    if not lines:
+        return "No round has failed."
+    return table(["Program", "Failure", "Rounds, with the defaults", "With the fixed settings"], lines)
 
 
 def verdict_of(run: Run) -> Verdict:
@@ -17,54 +45,69 @@ def verdict_of(run: Run) -> Verdict:
     return Verdict(Result.FAILED, "fails") if run.result == "failed" else UNTESTED
 
 
-def rounds_table(results: Results, title: str, rounds: list[str]) -> list[str]:
-    measured = [name for name in rounds if any(name in row for row in results.rows.values())]
-    if not measured:
+def times_table(results: Results, variant: str) -> list[str]:
+    rows = {service: row for service, row in results.rows.items() if service.variant == variant}
+    lines = []
+    for name in ROUNDS:
+        cells = [row.get(name, Cell()) for row in rows.values()]
+        if any(cell.runs for cell in cells):
+            lines.append([name, *(render_cell([verdict_of(run) for run in cell.runs]) for cell in cells)])
+    header = [variant.capitalize(), *(PROGRAMS[service.program].title for service in rows)]
+    return [table(header, lines)] if lines else []
+
+
+def count_confirmed(cells: list[Cell]) -> list[str]:
+    """Of the passes, and of the failures."""
+    passes = [cell for cell in cells if not cell.count("failed")]
+    failures = [cell for cell in cells if cell.count("failed")]
+    return [f"{sum(cell.is_confirmed for cell in part)} of {len(part)}" if part else "-" for part in (passes, failures)]
+
+
+def comparison_table(results: Results) -> list[str]:
+    lines = []
+    compared = []
+    for name, counterpart in COUNTERPARTS.items():
+        if cells := [row[name] for row in results.rows.values() if name in row and row[name].real]:
+            lines.append([name, counterpart.title, *count_confirmed(cells)])
+            compared += cells
+    if not lines:
         return []
-    rows = []
+    lines.append(["Total", "", *count_confirmed(compared)])
+    header = ["Round", "Real failure", "Passes confirmed", "Failures confirmed"]
+    return ["### Compared with real failures", table(header, lines)]
+
+
+def describe_runs(runs: list[Run]) -> str:
+    return "; ".join("passed" if run.result == "passed" else f"{run.result}: {run.summary}" for run in runs)
+
+
+def disagreements_table(results: Results) -> list[str]:
+    lines = []
     for service, row in results.rows.items():
-        cells = [render_cell([verdict_of(run) for run in row.get(name, Cell()).runs]) for name in measured]
-        rows.append([row_title(service), *cells])
-    return [table([title, *measured], rows)]
-
-
-def describe_real(name: str, cell: Cell) -> str:
-    if name == "all-restart":
-        return "The round itself"
-    if cell.real is None:
-        return "None in the lab" if cell.count("failed") else "-"
-
-    outcome = "the same" if cell.has_same_real_cause else cell.real.summary or cell.real.result
-    text = f"{COUNTERPARTS[name].title}: {outcome}"
-    return text if cell.is_confirmed else f"**{text}**"
-
-
-def failures_table(results: Results) -> list[str]:
-    rows = []
-    for service, row in results.rows.items():
+        title = f"{PROGRAMS[service.program].title}, {service.variant}"
         for name, cell in row.items():
-            summaries = dict.fromkeys(run.summary for run in cell.runs if run.result != "passed")
-            if summaries:
-                failed = f"{cell.count('failed')} of {len(cell.runs)}"
-                rows.append([row_title(service), name, failed, "; ".join(summaries), describe_real(name, cell)])
-    header = ["Program", "Round", "Failed runs", "drill's verdict", "Real failure"]
-    return ["### Rounds that did not pass", table(header, rows)] if rows else []
+            if any(run.result != "untested" and not cell.is_confirmed_by(run) for run in cell.real):
+                lines.append([title, name, describe_runs(cell.runs), describe_runs(cell.real)])
+    introduction = paragraph("In these rounds, at least one run under the real failure had another result:")
+    return [introduction, table(["Program", "Round", "drill's runs", "Real runs"], lines)] if lines else []
 
 
 def versions_table(results: Results) -> str:
     rows = []
     for name, version in results.versions.items():
         if program := PROGRAMS.get(name):
-            rows.append([program.title, version, program.settings or "We found none that help."])
+            rows.append([program.title, version, program.settings or "-"])
         else:
             rows.append([name, version, "-"])
     return table(["Program", "Version", "Fixed settings"], rows)
 
 
-def render(results: Results) -> str:
-    blocks = rounds_table(results, "One member fails", MEMBER_ROUNDS)
-    blocks += rounds_table(results, "All members fail", CLUSTER_ROUNDS)
-    blocks += ["### Versions and settings", versions_table(results), *failures_table(results)]
+def render_details(results: Results) -> str:
+    blocks = []
+    for variant in VARIANTS:
+        blocks += times_table(results, variant)
+    blocks += ["### Versions and settings", versions_table(results)]
+    blocks += comparison_table(results) + disagreements_table(results)
     return "\n\n".join(blocks)
 
 

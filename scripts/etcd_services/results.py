@@ -1,13 +1,16 @@
-"""What a run has observed. Each service has its own file, because the services are measured at the same time."""
+"""What a run has observed. The files are replaced atomically, so that a run can resume after any interruption."""
 
 import json
+import threading
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from .catalog import PROGRAMS, Service, services
+from .catalog import MAX_RUNS, PROGRAMS, ROUNDS, Service, services
 
 # By drill's codes. The others all mean that the service did not work while a member was down.
-CAUSES = {"exited": "exit", "check-failed": "check", "not-recovered": "recovery"}
+CAUSES = {"exited": "exit", "check-failed": "check", "not-recovered": "recovery", "late-damage": "recovery"}
+
+SAVING = threading.Lock()
 
 
 @dataclass(frozen=True)
@@ -29,28 +32,51 @@ class Run:
 @dataclass
 class Cell:
     runs: list[Run] = field(default_factory=list)
-    # Only for a round that has failed, and only if the lab has a real counterpart.
-    real: Run | None = None
+    # The runs under the real failure.
+    real: list[Run] = field(default_factory=list)
 
     def count(self, result: str) -> int:
         return sum(run.result == result for run in self.runs)
 
-    @property
-    def has_same_real_cause(self) -> bool:
-        return self.real is not None and any(run.cause and run.cause == self.real.cause for run in self.runs)
+    def is_confirmed_by(self, real: Run) -> bool:
+        causes = {run.cause for run in self.runs if run.cause}
+        if not causes:
+            return real.result == "passed"
+        # A real run reports a failed check, even if the service does not fail over either.
+        return real.cause in causes or (real.cause == "check" and "failover" in causes)
 
     @property
     def is_confirmed(self) -> bool:
-        """A real run ends at a failed check, before it could show that the service does not fail over."""
-        is_cut_short = self.real is not None and self.real.cause == "check"
-        return self.has_same_real_cause or (is_cut_short and any(run.cause == "failover" for run in self.runs))
+        return any(self.is_confirmed_by(run) for run in self.real)
 
     @property
-    def doubt(self) -> str | None:
-        """A real failure that passes does not contradict a round that sometimes passes too."""
-        if self.count("untested") == len(self.runs):
+    def is_untested(self) -> bool:
+        return self.count("untested") == len(self.runs)
+
+    @property
+    def needs_drill(self) -> bool:
+        has_passed_at_once = len(self.runs) == self.count("passed") == 1
+        return not has_passed_at_once and len(self.runs) < MAX_RUNS
+
+    @property
+    def needs_real(self) -> bool:
+        """A result can depend on the member that a request happens to reach."""
+        return not self.is_confirmed and len(self.real) < MAX_RUNS
+
+    def to_resume(self) -> "Cell":
+        """Keeps every verdict, so that resuming cannot replace an unwelcome one."""
+        if self.is_untested:
+            return Cell()
+        return Cell(self.runs, [run for run in self.real if run.result != "untested"])
+
+    def doubt(self, is_compared: bool) -> str | None:
+        if self.is_untested:
             return "untested"
-        if self.real and not self.is_confirmed and self.count("passed") == 0:
+        if self.needs_drill or (is_compared and self.needs_real):
+            return "unfinished"
+        # A real failure that passes does not contradict a round that sometimes passes too.
+        have_both_passed = self.count("passed") > 0 and any(run.result == "passed" for run in self.real)
+        if is_compared and not self.is_confirmed and not have_both_passed:
             return "not confirmed by the real failure"
         return None
 
@@ -68,24 +94,44 @@ class Results:
         return bool(self.rows)
 
 
+def write_json(path: Path, value: object) -> None:
+    new = path.with_suffix(".new")
+    new.write_text(json.dumps(value))
+    new.replace(path)
+
+
 def save_versions(versions: dict[str, str], records: Path) -> None:
-    (records / "versions.json").write_text(json.dumps(versions))
+    """A resumed run lists every version that has taken part."""
+    path = records / "versions.json"
+    saved = json.loads(path.read_text()) if path.exists() else {}
+    for name, version in versions.items():
+        if version not in saved.setdefault(name, version).split("; "):
+            saved[name] += f"; {version}"
+    write_json(path, saved)
 
 
-def save_row(row: Row, directory: Path) -> None:
-    (directory / "results.json").write_text(json.dumps({name: asdict(cell) for name, cell in row.items()}))
+def save_cells(cells: Row, directory: Path) -> None:
+    """Keeps the service's other cells, which other threads measure."""
+    with SAVING:
+        row = load_row(directory) | cells
+        write_json(directory / "results.json", {name: asdict(row[name]) for name in ROUNDS if name in row})
 
 
 def load_row(directory: Path) -> Row:
+    path = directory / "results.json"
+    if not path.exists():
+        return {}
     row = {}
-    for name, cell in json.loads((directory / "results.json").read_text()).items():
-        row[name] = Cell([Run(**run) for run in cell["runs"]], cell["real"] and Run(**cell["real"]))
+    for name, cell in json.loads(path.read_text()).items():
+        # 0.5.0 saved one real run, or null.
+        real = [cell["real"]] if isinstance(cell["real"], dict) else cell["real"] or []
+        row[name] = Cell([Run(**run) for run in cell["runs"]], [Run(**run) for run in real])
     return row
 
 
 def load(records: Path) -> Results:
     results = Results(json.loads((records / "versions.json").read_text()))
     for service in services(list(PROGRAMS)):
-        if (records / service.name / "results.json").exists():
-            results.rows[service] = load_row(records / service.name)
+        if row := load_row(records / service.name):
+            results.rows[service] = row
     return results

@@ -37,17 +37,17 @@ class Command(argparse.ArgumentParser):
         if args.saved and any(value for name, value in vars(args).items() if name != "saved"):
             self.error("--from cannot be used with other options")
         if args.saved:
-            args.saved = self.saved_results(load, args.saved)
+            records = args.saved
+            args.saved = self.read_records(load, records)
+            if not args.saved:
+                self.error(f"{records} has no finished run")
         return args
 
-    def saved_results(self, load: Callable[[Path], object], records: Path) -> object:
+    def read_records(self, load: Callable[[Path], object], records: Path) -> object:
         try:
-            saved = load(records)
+            return load(records)
         except (OSError, ValueError, KeyError, TypeError):
             self.error(f"{records} has no readable results")
-        if not saved:
-            self.error(f"{records} has no finished run")
-        return saved
 
     def create_records(self, parent: Path) -> Path:
         try:

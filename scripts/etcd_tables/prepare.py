@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -27,10 +28,10 @@ def python_module(name: str) -> list[str]:
     return [sys.executable, "-B", "-m", name]
 
 
-def build_playdead() -> str:
+def build_playdead(selection: Sequence[str] = ("--bins", "--examples")) -> str:
+    """By default, cargo reuses the build of scripts/demo."""
     run_script("provision", "build")
-    # The same arguments as in scripts/demo, so that cargo reuses that build.
-    arguments = ["--quiet", "--locked", "--bins", "--examples", "--message-format=json-render-diagnostics"]
+    arguments = ["--quiet", "--locked", *selection, "--message-format=json-render-diagnostics"]
     for line in output_of("cargo", "build", *arguments).splitlines():
         message = json.loads(line)
         if message.get("executable") and message["target"]["name"] == "playdead":

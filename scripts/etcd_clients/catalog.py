@@ -86,6 +86,9 @@ LIBRARIES = {
         "Rust etcd-client",
         "`with_timeout` 1 s, `with_connect_timeout` 1 s, `with_keep_alive` 6 s, 2 s, "
         "`with_keep_alive_while_idle(false)` and `with_require_leader(true)`",
+        "The program uses one endpoint for requests, and replaces it with `add_endpoint` and `remove_endpoint` after "
+        "an error.",
+        ("put",),
     ),
 }
 

@@ -1,8 +1,8 @@
 //! Writes a key, watches a key or keeps a lease alive with the etcd-client crate.
 //!
 //! By default, a request has no timeout and a connection has no keepalive, so nothing notices a silent member.
-//! `--fixed` sets both, and requires a leader. No setting takes a failed member out of use, so some requests keep
-//! failing until it returns.
+//! `--fixed` sets both, and requires a leader. No setting takes a failed member out of use, so `--fixed put` gives the
+//! client one endpoint, and replaces it after an error.
 
 use std::process::exit;
 use std::time::Duration;
@@ -105,12 +105,14 @@ async fn main() -> Result<(), Error> {
     let mut arguments = std::env::args().skip(1).peekable();
     let is_fixed = arguments.next_if_eq("--fixed").is_some();
     let operation = arguments.next().unwrap_or_default();
-    let endpoints: Vec<String> = arguments.collect();
+    let mut endpoints: Vec<String> = arguments.collect();
     if endpoints.is_empty() {
         fail(USAGE);
     }
 
-    let mut client = Client::connect(&endpoints, Some(options(is_fixed))).await?;
+    let switches = is_fixed && operation == "put" && endpoints.len() > 1;
+    let in_use = if switches { &endpoints[..1] } else { &endpoints };
+    let mut client = Client::connect(in_use, Some(options(is_fixed))).await?;
     let mut progress = Progress::default();
     loop {
         let result = match operation.as_str() {
@@ -123,6 +125,11 @@ async fn main() -> Result<(), Error> {
         match result {
             Ok(()) => eprintln!("error: the server has ended the stream"),
             Err(error) => eprintln!("error: {error}"),
+        }
+        if switches {
+            client.add_endpoint(&endpoints[1]).await?;
+            client.remove_endpoint(&endpoints[0]).await?;
+            endpoints.rotate_left(1);
         }
         sleep(RETRY_DELAY).await;
     }

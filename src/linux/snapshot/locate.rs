@@ -166,6 +166,16 @@ impl Snapshot<'_> {
         Ok(self.interfaces()?.iter().any(|device| device.far_netns.is_some()))
     }
 
+    /// The TCP sockets of all namespaces that no program holds, and that still have something to send.
+    pub(crate) fn orphans_on_machine(&self) -> Result<Vec<Socket>> {
+        let mut sockets = self.tcp_sockets()?.to_vec();
+        for other in self.source.namespaces(&self.processes)? {
+            sockets.extend(other.tcp_sockets().unwrap_or_default());
+        }
+        sockets.retain(|socket| !socket.is_held() && socket.unsent > 0);
+        Ok(sockets)
+    }
+
     fn namespaces_if(&self, is_needed: bool) -> Result<Namespaces> {
         if is_needed { self.source.namespaces(&self.processes) } else { Ok(Box::new(std::iter::empty())) }
     }

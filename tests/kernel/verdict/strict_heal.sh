@@ -10,6 +10,7 @@ export PLAYDEAD_STRICT=1
 
 request() { ip netns exec n1 curl -gsm 0.5 "${1:-10.0.0.2}:7000" >/dev/null || true; }
 inject() { playdead dead-host 10.0.0.2 --netns n1 --name f "$@"; }
+has_packets() { playdead status $place --json | jq -e '[.. | .packets? | numbers] | add > 0'; }
 
 # heal_fails TEXT [NAME...]
 heal_fails() {
@@ -67,7 +68,6 @@ test_keepalives_and_health_checks_are_no_hits_but_data_is() {
 
 # tier: slow
 test_the_retransmissions_of_a_client_that_has_exited_are_no_hits() {
-  has_packets() { playdead status $place --json | jq -e '[.. | .packets? | numbers] | add > 0'; }
   for host in 10.0.0.2 '[fd00::2]'; do
     for place in "${PLACES[@]}"; do
       for kind in dead-host dead-process hung-process; do
@@ -81,6 +81,26 @@ test_the_retransmissions_of_a_client_that_has_exited_are_no_hits() {
         heal_fails 'matched no packets'
       done
     done
+  done
+}
+
+# tier: slow
+test_old_retransmissions_are_no_hits_if_the_server_has_lost_its_socket() {
+  for place in "${PLACES[@]}"; do
+    # This keeps the resets from the client.
+    ip netns exec n1 bash -ec "exec 3<>/dev/tcp/10.0.0.2/7000
+      nft 'table inet deaf { chain input { type filter hook input priority -500; tcp sport 7000 drop; }; }'
+      nsenter --net=/proc/1/ns/net playdead dead-process 10.0.0.2:7000 --netns n2 --name f 3>&-
+      echo request >&3"
+    eventually prints_nothing ss -N n2 -Htn
+    PLAYDEAD_STRICT='' playdead heal f --netns n2
+
+    playdead dead-host 10.0.0.2:7000 $place
+    eventually has_packets
+    ends 3 playdead heal $place
+    says 'matched no packets'
+    ip netns exec n1 nft delete table inet deaf
+    eventually prints_nothing ss -N n1 -Htn
   done
 }
 

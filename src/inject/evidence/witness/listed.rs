@@ -25,11 +25,23 @@ use crate::strict;
 /// Stores the leftovers of earlier faults in the tables of a strict fault that may outlive this process. Their sockets
 /// may be gone by the heal, which would then take their retransmissions for requests.
 pub(in crate::inject) fn mark_leftovers(plans: &mut FaultPlans) -> Result<()> {
+    let mut orphans = None;
     for (plan, _) in plans {
         if !strict::is_on() || !plan.has_rules() || plan.fault.lifetime == Lifetime::Held {
             continue;
         }
-        let leftovers = sockets_with_clients(plan, &Surroundings::of(plan))?.leftovers(&plan.fault);
+        let surroundings = Surroundings::of(plan);
+        let mut sockets = sockets_with_clients(plan, &surroundings)?;
+        let may_have_outside_clients =
+            !plan.facts.here.is_empty() || plan.facts.forwards || !plan.facts.ports.is_empty();
+        if may_have_outside_clients && orphans.is_none() {
+            // After an earlier `dead-process`, the server has no socket that would lead to such a client.
+            orphans = Some(surroundings.target.orphans_on_machine()?);
+        }
+        sockets.add_linked(orphans.iter().flatten());
+
+        let leftovers = sockets.leftovers(&plan.fault);
+        drop(surroundings);
         if !leftovers.is_empty() {
             plan.facts.leftovers = leftovers.iter().map(|flow| [flow.source, flow.destination]).collect();
             plan.recompile();

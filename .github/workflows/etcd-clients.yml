@@ -31,7 +31,7 @@ jobs:
             target/etcd-clients/records/
   services:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 360
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup

@@ -19,7 +19,7 @@ test_a_round_without_a_verdict_gives_exit_code_3() {
   echo '{}' >records/versions.json
   echo '{"dead-host": {"runs": [{"result": "untested"}], "real": null}}' >records/traefik-defaults/results.json
   ends 3 etcd_services --from records
-  says '| Traefik, defaults | **untested** |' 'traefik-defaults, dead-host: untested'
+  says '| dead-host | **untested** |' 'traefik-defaults, dead-host: untested'
 }
 
 # tier: slow
@@ -35,6 +35,8 @@ test_bad_input_gets_one_line_and_exit_code_2() {
   refused '/run has no readable results' --from /run
   echo '{}' >versions.json
   refused '. has no finished run' --from .
+  refused '/run has no readable results' --resume /run
+  refused '--resume cannot be used with --out' --resume . --out .
   refused 'cannot write to /dev/null' --out /dev/null
 }
 
@@ -42,7 +44,7 @@ test_bad_input_gets_one_line_and_exit_code_2() {
 test_a_job_outlives_its_lock_in_a_drill_and_under_the_real_failure() {
   ln -s "$REPOSITORY/target/tools/etcd-trixie" target/tools
   ends 0 etcd_services --playdead "$PLAYDEAD" --program etcdctl-lock --round all-silent
-  says '| etcdctl lock, defaults | **fails** |' '| etcd | 3.5.' ' at an unknown commit |'
-  grep -E '^\| etcdctl lock, fixed \| [0-9.]+ s \|$' <<<"$said" || fail "$said"
-  grep -E "defaults \| all-silent \| 3 of 3 \| --.* failed \| The service's link down: the same" <<<"$said" || fail "$said"
+  says '| etcdctl lock | Acts without its lock or key | all-silent | none |' '| etcd | 3.5.' ' at an unknown commit |'
+  says '| all-silent | The service is unplugged | - | 1 of 1 |'
+  grep -E '^\| all-silent \| [0-9.]+ s \|$' <<<"$said" || fail "$said"
 }

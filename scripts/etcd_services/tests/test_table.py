@@ -4,6 +4,7 @@ import pytest
 from etcd_services import catalog, drills, page, results
 from etcd_services.__main__ import report
 from etcd_services.catalog import PROGRAMS, ROUNDS, Service
+from etcd_services.measure import Batch
 from etcd_services.results import Cell, Results, Run
 from etcd_tables import evidence
 from etcd_tables.markdown import replace_generated
@@ -13,12 +14,13 @@ TRAEFIK = Service("traefik", "defaults")
 PASSED = Run("passed", "{} s", 2)
 FAILED = Run("failed", "stuck on etcd1")
 UNTESTED = Run("untested", "drill itself was paused")
+CHECK_FAILED = Run("failed", code="check-failed")
+UNCONFIRMED = "not confirmed by the real failure"
 
 
 def turn(result, kind="dead-host", **fields):
-    members = {"members": ["etcd1"], "members_in_use": ["etcd1"]}
     outcome = {"result": result, "summary": f"it {result}", "code": "some-code", "caused_by": None}
-    return {"kind": kind, **outcome, "longest_gap_ms": 9000, **members, **fields}
+    return {"kind": kind, **outcome, "longest_gap_ms": 9000, **fields}
 
 
 @pytest.mark.parametrize(
@@ -26,7 +28,7 @@ def turn(result, kind="dead-host", **fields):
     [
         ([turn("passed", longest_gap_ms=1000), turn("passed", longest_gap_ms=3000)], Run("passed", "{} s", 3)),
         ([turn("passed"), turn("skipped")], Run("passed", "{} s", 9)),
-        ([turn("passed", "election", members=["etcd2"])], Run("passed", "{} s, on a follower", 9)),
+        ([turn("passed", "start-alone", recovery_ms=2000)], Run("passed", "{} s", 2)),
         ([turn("passed", "all-silent", recovery_ms=500)], Run("passed", "{} s", 0.5)),
         ([turn("passed"), turn("failed")], Run("failed", "it failed", code="some-code")),
         ([turn("passed"), turn("untested")], Run("untested", "it untested", code="some-code")),
@@ -48,52 +50,104 @@ def test_a_drill_that_did_not_finish_passes_nothing():
     assert drills.runs_of([turn("passed")], ["dead-host"], exit_code=1)["dead-host"].result == "untested"
 
 
-def test_only_the_rounds_that_did_not_pass_run_three_times(monkeypatch, tmp_path):
-    outcomes = {"dead-process": PASSED, "dead-host": FAILED, "election": UNTESTED}
-    monkeypatch.setattr(drills, "drill", lambda _example, rounds, _record: {name: outcomes[name] for name in rounds})
-    row = drills.measure_row(None, list(outcomes), tmp_path)
-    assert row == {"dead-process": Cell([PASSED]), "dead-host": Cell([FAILED] * 3), "election": Cell([UNTESTED] * 3)}
+@pytest.fixture
+def measure(monkeypatch, tmp_path):
+    """Measures one cell from the given runs, all of which it must use. Needing another one interrupts it."""
+
+    def run(drilled, real, name="dead-host", service=TRAEFIK):
+        drilled = list(drilled)
+        real = list(real)
+        monkeypatch.setattr(Batch, "run_drill", lambda *_: {name: drilled.pop(0)})
+        monkeypatch.setattr(Batch, "run_real", lambda *_: real.pop(0))
+        Batch("playdead", service, [name], tmp_path).measure()
+        assert drilled == real == []
+        return results.load_row(tmp_path)[name]
+
+    return run
 
 
 @pytest.mark.parametrize(
-    ("cell", "text", "doubt"),
+    ("drilled", "real", "text", "doubt"),
     [
-        (Cell([PASSED]), "2 s", None),
-        (Cell([FAILED] * 3, FAILED), "**fails**", None),
-        (Cell([FAILED] * 3), "**fails**", None),
-        (Cell([FAILED] * 3, Run("failed", code="check-failed")), "**fails**", None),
-        (Cell([Run("failed", code="check-failed")] * 3, FAILED), "**fails**", "not confirmed by the real failure"),
-        (Cell([FAILED] * 3, PASSED), "**fails**", "not confirmed by the real failure"),
-        (Cell([FAILED] * 3, Run("failed", code="exited")), "**fails**", "not confirmed by the real failure"),
-        (Cell([FAILED] * 3, UNTESTED), "**fails**", "not confirmed by the real failure"),
-        (Cell([FAILED, PASSED, PASSED], PASSED), "**varies: fails (1 of 3); 2 s (2 of 3)**", None),
-        (Cell([UNTESTED, PASSED, PASSED]), "**varies: untested (1 of 3); 2 s (2 of 3)**", None),
-        (Cell([UNTESTED] * 3), "**untested**", "untested"),
+        ([PASSED], [PASSED], "2 s", None),
+        ([PASSED], [FAILED, PASSED], "2 s", None),
+        ([PASSED], [FAILED] * 3, "2 s", UNCONFIRMED),
+        ([PASSED], [UNTESTED] * 3, "2 s", UNCONFIRMED),
+        ([FAILED] * 3, [FAILED], "**fails**", None),
+        ([FAILED] * 3, [CHECK_FAILED], "**fails**", None),
+        ([CHECK_FAILED] * 3, [FAILED] * 3, "**fails**", UNCONFIRMED),
+        ([FAILED] * 3, [PASSED] * 3, "**fails**", UNCONFIRMED),
+        ([FAILED] * 3, [Run("failed", code="exited")] * 3, "**fails**", UNCONFIRMED),
+        ([FAILED] * 3, [UNTESTED] * 3, "**fails**", UNCONFIRMED),
+        ([FAILED, PASSED, PASSED], [PASSED] * 3, "**varies: fails (1 of 3); 2 s (2 of 3)**", None),
+        ([UNTESTED, PASSED, PASSED], [PASSED], "**varies: untested (1 of 3); 2 s (2 of 3)**", None),
+        ([UNTESTED] * 3, [], "**untested**", "untested"),
     ],
 )
-def test_a_cell_is_plain_only_if_it_passed(cell, text, doubt):
-    assert f"| Traefik, defaults | {text} |" in page.render(Results(rows={TRAEFIK: {"dead-host": cell}}))
-    assert cell.doubt == doubt
+def test_the_runs_of_a_cell_and_its_text(measure, drilled, real, text, doubt):
+    cell = measure(drilled, real)
+    assert f"| dead-host | {text} |" in page.render_details(Results(rows={TRAEFIK: {"dead-host": cell}}))
+    assert cell.doubt(is_compared=True) == doubt
 
 
-def test_a_contradiction_is_shown():
-    text = page.render(Results(rows={TRAEFIK: {"dead-host": Cell([FAILED] * 3, Run("passed"))}}))
-    assert "| Traefik, defaults | dead-host | 3 of 3 | stuck on etcd1 | **Link down: passed** |" in text
+def test_a_real_round_and_a_pass_with_fixed_settings_are_not_compared(measure):
+    assert measure([FAILED] * 3, [], name="all-restart") == Cell([FAILED] * 3)
+    assert measure([PASSED], [], service=Service("traefik", "fixed")) == Cell([PASSED])
+
+
+def test_resuming_keeps_every_verdict_and_repeats_only_what_is_missing(measure, tmp_path):
+    measure([PASSED], [PASSED], name="election")
+    measure([UNTESTED] * 3, [])
+    for drilled, real in ([FAILED], []), ([FAILED] * 2, [PASSED, UNTESTED]):
+        with pytest.raises(IndexError):
+            measure(drilled, real)
+        assert results.load_row(tmp_path)["dead-host"].doubt(is_compared=True) == "unfinished"
+    measure([], [PASSED] * 2)
+    measure([], [])
+    expected = {"dead-host": Cell([FAILED] * 3, [PASSED] * 3), "election": Cell([PASSED], [PASSED])}
+    assert results.load_row(tmp_path) == expected
+
+
+def test_a_resumed_run_lists_each_version_once(tmp_path):
+    for versions in {"etcd": "3.5", "vault": "2"}, {"etcd": "3.6"}, {"etcd": "3.5"}:
+        results.save_versions(versions, tmp_path)
+    assert results.load(tmp_path).versions == {"etcd": "3.5; 3.6", "vault": "2"}
+
+
+def test_records_with_one_real_run_still_load(tmp_path):
+    (tmp_path / "results.json").write_text('{"dead-host": {"runs": [], "real": {"result": "failed"}}}')
+    assert results.load_row(tmp_path) == {"dead-host": Cell([], [Run("failed")])}
+
+
+def test_a_contradiction_is_shown_even_if_a_later_run_agrees():
+    row = {"dead-host": Cell([PASSED], [FAILED, PASSED]), "election": Cell([FAILED], [PASSED])}
+    text = page.render_details(Results(rows={TRAEFIK: row}))
+    assert "| Traefik, defaults | dead-host | passed | failed: stuck on etcd1; passed |" in text
+    assert "| Total |  | 1 of 1 | 0 of 1 |" in text
+
+
+def test_a_failed_round_is_listed_under_its_worst_cause():
+    row = {"dead-host": Cell([FAILED, CHECK_FAILED]), "election": Cell([FAILED, PASSED]), "restore": Cell([PASSED])}
+    assert page.render_failures(Results(rows={TRAEFIK: row})).splitlines()[2:] == [
+        "| Traefik | Acts without its lock or key | dead-host | - |",
+        "| Traefik | Does not fail over in time | election (1 of 2 runs) | - |",
+    ]
 
 
 def test_only_complete_results_replace_the_tables(tmp_path):
     rows = {service: {name: Cell([FAILED]) for name in ROUNDS} for service in catalog.services(list(PROGRAMS))}
-    rows[TRAEFIK]["dead-host"].real = FAILED
+    rows[TRAEFIK]["dead-host"].real = [FAILED]
     results.save_versions({"traefik": "9.9"}, tmp_path)
     for service, row in rows.items():
         (tmp_path / service.name).mkdir()
-        results.save_row(row, tmp_path / service.name)
+        results.save_cells(row, tmp_path / service.name)
     loaded = results.load(tmp_path)
     assert loaded == Results({"traefik": "9.9"}, rows)
     assert page.is_complete(loaded)
 
     old = (ROOT / "docs/evidence/etcd-services.md").read_text()
-    assert "| Traefik | 9.9 |" in replace_generated(old, "scripts/etcd-services", page.render(loaded))
+    assert "| Traefik | 9.9 |" in replace_generated(old, "scripts/etcd-services", page.render_details(loaded))
+    assert "new table" in replace_generated(old, "scripts/etcd-services (failures)", "new table")
 
     del loaded.rows[TRAEFIK]["election"]
     assert not page.is_complete(loaded)
@@ -101,14 +155,16 @@ def test_only_complete_results_replace_the_tables(tmp_path):
     assert not page.is_complete(loaded)
 
 
-@pytest.mark.parametrize(("run", "pages"), [(FAILED, ["etcd-services.md"]), (UNTESTED, [])])
-def test_only_a_run_with_all_verdicts_is_published(monkeypatch, run, pages):
+@pytest.mark.parametrize(
+    ("cell", "parts"), [(Cell([FAILED] * 3, [FAILED]), 2), (Cell([UNTESTED] * 3), 0), (Cell([PASSED]), 0)]
+)
+def test_only_a_run_with_all_verdicts_is_published(monkeypatch, cell, parts):
     published = []
     monkeypatch.setattr(evidence, "publish", lambda name, *_: published.append(name))
-    rows = {service: {name: Cell([PASSED]) for name in ROUNDS} for service in catalog.services(list(PROGRAMS))}
-    rows[TRAEFIK]["dead-host"] = Cell([run])
+    rows = {service: {name: Cell([PASSED], [PASSED]) for name in ROUNDS} for service in catalog.services(list(PROGRAMS))}
+    rows[TRAEFIK]["dead-host"] = cell
     report(Results({}, rows))
-    assert published == pages
+    assert published == ["etcd-services.md"] * parts
 
 
 def test_every_folder_is_measured_with_its_settings():

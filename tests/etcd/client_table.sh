@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The parts of `scripts/etcd-clients` that need no client library. A scheduled workflow runs the measurements.
+# The parts of `scripts/etcd-clients` that need no client library. No test runs the measurements.
 
 etcd_clients() { "$REPOSITORY/scripts/etcd-clients" "$@"; }
 

@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# `scripts/known-bug`: its definitions, verdicts and cleanup. The real bugs depend on timing, so a scheduled workflow
-# runs them.
+# `scripts/known-bug`: its definitions, verdicts and cleanup. The real bugs depend on timing, so no test runs them.
 
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kit/src/sudo.sh"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `scripts/etcd-services` and the folders of examples/services. A scheduled workflow measures all of them.
+# `scripts/etcd-services` and the folders of examples/services. Only the script itself measures all of them.
 
 source "$TESTS/kit/src/cluster.sh"
 

@@ -13,14 +13,17 @@ from .real import is_compared
 
 DEFAULT_JOBS = 4
 DESCRIPTION = """\
-Runs `playdead drill --etcd` on the programs in examples/services, and prints
-the results as tables. Without --program or --round, a run that exits with 0
-also replaces the tables in docs/evidence/etcd-services.md.
+Runs every round of `playdead drill --etcd`, including restore, on the programs
+in examples/services, and prints the results as tables. Without --program or
+--round, a run that exits with 0 also replaces the tables in
+docs/evidence/etcd-services.md.
 
-A round that does not pass runs three times. A simulated round then runs
-under the real failure, up to three times until that agrees. Only the passes
-with fixed settings are not compared. Installs what is missing, builds
-playdead, and calls sudo when needed. A full run takes hours."""
+A round that does not pass runs three times. If a simulated round fails, or
+passes with the program's defaults, it also runs under the real failure, up to
+three times until the results agree.
+
+Installs what is missing, builds a release binary of playdead, and calls sudo
+when needed. A full run takes hours; continue an interrupted one with --resume."""
 EXIT_CODES = """\
 exit codes:
   0  every round has a verdict, even if programs failed

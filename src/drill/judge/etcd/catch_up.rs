@@ -76,7 +76,7 @@ pub(super) fn has_cancelled_watch(round: &Recording) -> bool {
 /// The outcome of a round whose requests could succeed although the service has missed changes.
 ///
 /// It is never a pass. But it fails the drill only if the user has asked for the round and can write a better request.
-/// A service such as Patroni is the only writer of its keys, so its request has no write to wait for.
+/// If a service is the only writer of its keys, its request has no write to wait for.
 pub(super) fn unproven(case @ Case { round, .. }: Case) -> Option<Outcome> {
     if !round.must_catch_up() || case.has_restarted() || has_request_waited_for_write(round) {
         return None;

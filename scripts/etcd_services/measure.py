@@ -55,6 +55,7 @@ class Batch:
         self.directory.mkdir(exist_ok=True)
         saved = results.load_row(self.directory)
         row = {name: saved.get(name, Cell()).to_resume() for name in self.rounds}
+        results.save_cells(row, self.directory)
 
         while missing := [name for name, cell in row.items() if cell.needs_drill]:
             for name, run in self.run_drill(missing).items():

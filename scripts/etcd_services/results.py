@@ -55,8 +55,8 @@ class Cell:
 
     @property
     def needs_drill(self) -> bool:
-        has_passed_at_once = len(self.runs) == self.count("passed") == 1
-        return not has_passed_at_once and len(self.runs) < MAX_RUNS
+        has_always_passed = 0 < self.count("passed") == len(self.runs)
+        return not has_always_passed and len(self.runs) < MAX_RUNS
 
     @property
     def needs_real(self) -> bool:
@@ -64,10 +64,11 @@ class Cell:
         return not self.is_confirmed and len(self.real) < MAX_RUNS
 
     def to_resume(self) -> "Cell":
-        """Keeps every verdict, so that resuming cannot replace an unwelcome one."""
+        """Keeps every verdict, so that resuming cannot replace an unwelcome one. A pause is the machine's fault."""
         if self.is_untested:
             return Cell()
-        return Cell(self.runs, [run for run in self.real if run.result != "untested"])
+        runs = [run for run in self.runs if run.code != "paused"]
+        return Cell(runs, [run for run in self.real if run.result != "untested"])
 
     def doubt(self, is_compared: bool) -> str | None:
         if self.is_untested:

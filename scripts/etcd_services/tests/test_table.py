@@ -108,6 +108,12 @@ def test_resuming_keeps_every_verdict_and_repeats_only_what_is_missing(measure, 
     assert results.load_row(tmp_path) == expected
 
 
+def test_resuming_drops_a_pause_but_keeps_a_doubt_about_the_service(measure):
+    doubt = Run("untested", code="watches-missing")
+    measure([Run("untested", code="paused"), doubt, PASSED], [PASSED])
+    assert measure([PASSED], []).runs == [doubt, PASSED, PASSED]
+
+
 def test_a_resumed_run_lists_each_version_once(tmp_path):
     for versions in {"etcd": "3.5", "vault": "2"}, {"etcd": "3.6"}, {"etcd": "3.5"}:
         results.save_versions(versions, tmp_path)

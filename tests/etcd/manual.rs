@@ -18,8 +18,8 @@ fn readme_examples_print_what_they_show() {
 
 /// curl also exits with 28 when the kernel gives up, which `tcp_syn_retries` brings forward to about 15 s.
 #[testkit::slow_test]
-fn the_readme_ci_job_fails_only_for_a_client_without_a_timeout() {
-    let mut lines = code_blocks(include_str!("../../README.md"), "yaml").flat_map(str::lines);
+fn the_github_actions_step_fails_only_for_a_client_without_a_timeout() {
+    let mut lines = code_blocks(include_str!("../../docs/do/ci.md"), "yaml").flat_map(str::lines);
     let command = lines.find_map(|line| line.strip_prefix("- run: ")).unwrap();
     let without_timeout = command.replace("-sm 3", "-s");
     Script::new("tests/etcd/manual.sh", "fails_only_without_a_timeout").args(&[command, &without_timeout]).run();

@@ -224,6 +224,7 @@ impl<'a> Case<'a> {
         if outcome.result() == RoundResult::Passed {
             report.moved_to = self.data_from_healthy().next_back().map(|timed| timed.exchange.contact.endpoint);
             if self.kept_connections().next().is_some() {
+                roles.idle_members.retain(|member| !roles.members.contains(member));
                 roles.idle_members.extend_from_slice(&roles.members);
             }
         } else if outcome.result() == RoundResult::Failed {

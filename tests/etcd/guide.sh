@@ -175,9 +175,3 @@ test_commands_print_the_same_with_etcd_3_5() {
   grep -qE '^started etcd 3\.5\.[0-9]+ \(/run/bin/etcd\)$' "$STEPS"/*.printed || fail "lab up did not report etcd 3.5"
   [ "$(grep -c '^3\.5\.' "$STEPS/versions")" = 4 ] || fail "not every version is 3.5: $(cat "$STEPS/versions")"
 }
-
-test_the_readme_opens_with_lines_of_the_guide() {
-  awk '/^```text/ { is_inside = 1; next } is_inside && /^```/ { exit } is_inside && NF' "$REPOSITORY/README.md" >opening
-  grep -q dead-host opening
-  not grep -vxFf "$GUIDE" opening
-}

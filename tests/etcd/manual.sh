@@ -12,7 +12,8 @@ prints_what_it_shows() {
   ip link set lo up
   eval "ends $2 as_tester $1"
   stable_output <<<"$3" >shown
-  stable_output <<<"$said" | diff shown -
+  # The README omits the fault's status line, which is too wide.
+  stable_output <<<"$said" | sed '1s/.*: active on this host until .*/.../' | diff shown -
 }
 
 # fails_only_without_a_timeout COMMAND COMMAND_WITHOUT_TIMEOUT

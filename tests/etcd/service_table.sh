@@ -48,3 +48,19 @@ test_a_job_outlives_its_lock_in_a_drill_and_under_the_real_failure() {
   says '| all-silent | The service is unplugged | - | 1 of 1 |'
   grep -E '^\| all-silent \| [0-9.]+ s \|$' <<<"$said" || fail "$said"
 }
+
+# tier: extra
+test_the_drill_in_the_readme_has_the_results_that_it_shows() {
+  results() { sed -nE 's/^([a-z-]+) +etcd[1-3] .* (ok|FAILED|UNTESTED)[,:].*/\1 \2/p' | uniq; }
+  shown=$(sed -n '/^\$ sudo playdead drill/,/^```/p' "$REPOSITORY/README.md")
+  command=$(sed '1s/^\$ sudo //; /[^\\]$/q' <<<"$shown")
+  expected=$(results <<<"$shown")
+  [ -n "$expected" ]
+
+  mkdir programs
+  cp "$REPOSITORY"/target/tools/services/bin/{etcd,etcdctl,traefik} programs
+  PATH=$PWD/programs:$PATH
+  cd examples/services/traefik
+  eval "ends 3 $command"
+  [ "$(results <<<"$said")" = "$expected" ] || fail "$said"
+}

@@ -9,8 +9,9 @@ mkdir -p /run/clone/{scripts,src} /run/clone/tests/{compat,etcd,fidelity,service
 cd /run/clone || exit
 cp -r "$REPOSITORY"/{.ci,.config} .
 cp -r "$REPOSITORY"/scripts/{isolate,test,testing} scripts
-for script in lint provision test-fresh; do echo '#!/bin/sh' >"scripts/$script"; done
-chmod +x scripts/*
+mkdir scripts/etcd_services
+for script in lint provision test-fresh etcd_services/install; do echo '#!/bin/sh' >"scripts/$script"; done
+chmod +x scripts/* scripts/etcd_services/install
 printf '[package]\nname = "playdead"\nedition = "2024"\n' >Cargo.toml
 echo 'fn main() {}' >src/main.rs
 touch src/lib.rs tests/{compat,etcd,fidelity,services,timing}/main.rs

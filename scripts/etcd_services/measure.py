@@ -19,7 +19,7 @@ from . import drills, results
 from .catalog import ROUND_GROUPS, Service, services
 from .example import prepared
 from .real import is_compared
-from .results import Cell, Run
+from .results import Cell, Row, Run
 
 
 @dataclass(frozen=True)
@@ -51,21 +51,26 @@ class Batch:
             return Run("untested", "no result")
         return Run(**json.loads(record.with_suffix(".json").read_text()))
 
+    def add_next_run(self, row: Row) -> bool:
+        """Returns False if no run is missing."""
+        if missing := [name for name, cell in row.items() if cell.needs_drill]:
+            for name, run in self.run_drill(missing).items():
+                row[name].runs.append(run)
+            return True
+
+        for name, cell in row.items():
+            if is_compared(self.service, name, cell) and cell.needs_real:
+                cell.real.append(self.run_real(name))
+                return True
+        return False
+
     def measure(self) -> None:
         self.directory.mkdir(exist_ok=True)
         saved = results.load_row(self.directory)
         row = {name: saved.get(name, Cell()).to_resume() for name in self.rounds}
         results.save_cells(row, self.directory)
-
-        while missing := [name for name, cell in row.items() if cell.needs_drill]:
-            for name, run in self.run_drill(missing).items():
-                row[name].runs.append(run)
+        while self.add_next_run(row):
             results.save_cells(row, self.directory)
-
-        for name, cell in row.items():
-            while is_compared(self.service, name, cell) and cell.needs_real:
-                cell.real.append(self.run_real(name))
-                results.save_cells(row, self.directory)
         print(f"{self.service.name}: finished {', '.join(self.rounds)}", file=sys.stderr)
 
 

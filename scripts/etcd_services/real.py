@@ -38,13 +38,20 @@ def each_member(trial: Trial) -> Iterator[str]:
 
 
 def fail_followers(failure: Failure, lab: Lab, trial: Trial) -> None:
+    """A member can be slow to rejoin. That fails the round too, but must not hide what the next member would show."""
+    late_recovery = None
     for member in each_member(trial):
         lab.make_follower(member)
         with repeating(trial.require_always):
             failure.begin(lab, member)
             trial.require_failover(time.monotonic() + trial.example.limit)
             failure.end(lab, member)
-            trial.require_recovery()
+            try:
+                trial.require_recovery()
+            except NotPassedError as error:
+                late_recovery = error
+    if late_recovery:
+        raise late_recovery
 
 
 def fail_leaders(lab: Lab, trial: Trial) -> None:

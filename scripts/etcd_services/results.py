@@ -56,7 +56,8 @@ class Cell:
     @property
     def needs_drill(self) -> bool:
         has_always_passed = 0 < self.count("passed") == len(self.runs)
-        return not has_always_passed and len(self.runs) < MAX_RUNS
+        is_contradicted = any(run.result == "failed" for run in self.real)
+        return (is_contradicted or not has_always_passed) and len(self.runs) < MAX_RUNS
 
     @property
     def needs_real(self) -> bool:

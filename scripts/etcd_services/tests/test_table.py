@@ -70,8 +70,9 @@ def measure(monkeypatch, tmp_path):
     ("drilled", "real", "text", "doubt"),
     [
         ([PASSED], [PASSED], "2 s", None),
-        ([PASSED], [FAILED, PASSED], "2 s", None),
-        ([PASSED], [FAILED] * 3, "2 s", UNCONFIRMED),
+        ([PASSED] * 3, [FAILED, PASSED], "2 s", None),
+        ([PASSED] * 3, [FAILED] * 3, "2 s", UNCONFIRMED),
+        ([PASSED, FAILED, FAILED], [FAILED], "**varies: 2 s (1 of 3); fails (2 of 3)**", None),
         ([PASSED], [UNTESTED] * 3, "2 s", UNCONFIRMED),
         ([FAILED] * 3, [FAILED], "**fails**", None),
         ([FAILED] * 3, [CHECK_FAILED], "**fails**", None),

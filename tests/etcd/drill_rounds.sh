@@ -81,8 +81,10 @@ test_a_long_outage_ends_a_lease_that_outlasts_it_and_names_a_longer_one() {
 }
 
 # tier: slow
-test_a_restore_takes_revisions_back() {
-  drill 3 --etcd --down 6s --kinds restore "${agent[@]}" -- ./agent.py --defect ignores-restore
+test_a_restore_takes_the_revision_and_the_term_back() {
+  request='etcdctl get any -w json | jq .header.raft_term >>/run/terms; ./works.sh'
+  drill 3 --etcd --down 6s --kinds restore --every 500ms --request "$request" -- ./agent.py --defect ignores-restore
+  jq -es 'last < max' /run/terms
   holds '.rounds[1] | .code == "not-recovered" and (.hint | test("--bump-revision"))'
 }
 

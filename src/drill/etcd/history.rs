@@ -111,6 +111,11 @@ impl<'a> History<'a> {
         number(&reply["header"]["revision"]).context("a reply has no revision")
     }
 
+    pub(in crate::drill) fn raft_term(&self) -> Result<i64> {
+        let reply = self.request("/v3/kv/range", &json!({ "key": FILLER_KEY }))?;
+        number(&reply["header"]["raft_term"]).context("a reply has no Raft term")
+    }
+
     /// Whether a key that was written in these revisions has another value now.
     pub(in crate::drill) fn is_overwritten(&self, revisions: &RangeInclusive<i64>) -> Result<bool> {
         let query = json!({

@@ -108,7 +108,7 @@ pub(in crate::drill) enum Step {
     EndLeases,
     /// Discards the events that the service has missed.
     Compact,
-    /// Saves a snapshot, and lets the service see much later revisions.
+    /// Saves a snapshot, and lets the service see much later revisions and a later Raft term.
     Snapshot,
     /// Replaces the data of the members, which must be down, by that snapshot.
     Restore,
@@ -237,7 +237,7 @@ impl Plan {
         })
     }
 
-    /// Otherwise, the first turn that passes is the last.
+    /// Whether the round goes on after a turn that has passed.
     pub(in crate::drill) fn needs_every_turn(&self) -> bool {
         matches!(self.victims, InUse | UnusedThenBusiest)
     }

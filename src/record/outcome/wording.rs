@@ -330,8 +330,9 @@ fn cause_hint(cause: &Cause) -> String {
              ones; if a lease has expired, get a new one"
         }
         Cause::Restored => {
-            "a watch waits for a revision that the restored cluster has not reached; restore with `etcdutl snapshot \
-             restore --bump-revision 1000000000 --mark-compacted`, or restart the service after a restore"
+            "the service may expect a later revision or Raft term than the restored cluster has; restore with \
+             `etcdutl snapshot restore --bump-revision 1000000000 --mark-compacted` and a new \
+             --initial-cluster-token, or restart the service after a restore"
         }
         Cause::NeedsFirstMember => "give the first connection a timeout, and then try the other members",
         Cause::NeedsEtcdToStart => {

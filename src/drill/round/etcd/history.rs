@@ -1,11 +1,14 @@
 //! The steps that change etcd's data in the private lab.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::{Executed, Stop, Turn};
 use crate::drill::etcd::{GrantedLease, History};
 use crate::drill::judge::etcd::{Grace, MAX_TTL};
 use crate::record::outcome::{Note, Outcome};
+
+/// A restored cluster begins at term 2, or slightly later after split votes.
+const TERM_BEFORE_RESTORE: i64 = 6;
 
 impl<'b> Turn<'_, 'b> {
     pub(super) fn with_history<T: Send>(
@@ -78,12 +81,24 @@ impl<'b> Turn<'_, 'b> {
         if self.state.etcd.has_v2_client() {
             return Err(Outcome::Unavailable("a snapshot does not contain the keys of the v2 API".into()).into());
         }
+        self.raise_term()?;
         self.execution.phase("saving a snapshot");
         self.with_history(History::save_snapshot)?;
 
         let saved = self.execution.client.now();
         self.wait_until_working(saved, self.execution.drill.limits.timeout)?.ok_or(Stop::Retry)?;
         Ok(())
+    }
+
+    /// A cluster in production has had elections, so a restore also lowers its term. Patroni rejects such members.
+    fn raise_term(&mut self) -> Result<(), Stop> {
+        let names = self.state.etcd.names();
+        for _ in self.with_history(History::raft_term)?..TERM_BEFORE_RESTORE {
+            let leader = self.wait_for_steady_cluster()?.ok_or(Stop::Retry)?;
+            let successor = names.iter().find(|member| **member != leader).context("no other member")?;
+            self.transfer_leadership(&leader, successor);
+        }
+        if self.with_history(History::raft_term)? < TERM_BEFORE_RESTORE { Err(Stop::Retry) } else { Ok(()) }
     }
 
     /// An error ends the drill, because the members then have no data.

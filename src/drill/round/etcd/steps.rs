@@ -252,7 +252,7 @@ impl Turn<'_, '_> {
         Ok(())
     }
 
-    fn transfer_leadership(&mut self, leader: &str, successor: &str) {
+    pub(super) fn transfer_leadership(&mut self, leader: &str, successor: &str) {
         let etcd = self.state.etcd;
         self.state.previous = self.plan.name;
         self.execution.phase(&format!("moving the leadership from {leader} to {successor}"));

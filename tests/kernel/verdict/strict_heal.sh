@@ -89,7 +89,7 @@ test_old_retransmissions_are_no_hits_if_the_server_has_lost_its_socket() {
   for place in "${PLACES[@]}"; do
     # This keeps the resets from the client.
     ip netns exec n1 bash -ec "exec 3<>/dev/tcp/10.0.0.2/7000
-      nft 'table inet deaf { chain input { type filter hook input priority -500; tcp sport 7000 drop; }; }'
+      nft 'table inet no_replies { chain input { type filter hook input priority -500; tcp sport 7000 drop; }; }'
       nsenter --net=/proc/1/ns/net playdead dead-process 10.0.0.2:7000 --netns n2 --name f 3>&-
       echo request >&3"
     eventually prints_nothing ss -N n2 -Htn
@@ -99,7 +99,7 @@ test_old_retransmissions_are_no_hits_if_the_server_has_lost_its_socket() {
     eventually has_packets
     ends 3 playdead heal $place
     says 'matched no packets'
-    ip netns exec n1 nft delete table inet deaf
+    ip netns exec n1 nft delete table inet no_replies
     eventually prints_nothing ss -N n1 -Htn
   done
 }

@@ -73,7 +73,7 @@ impl EtcdProgress {
     fn turns(&self, plan: &Plan) -> usize {
         match plan.victims {
             Victims::InUse => self.members_in_use,
-            Victims::UnusedThenBusiest if self.members_in_use == 1 => 2,
+            Victims::UnusedThenBusiest if self.members_in_use <= 2 => 2,
             _ => 1,
         }
     }

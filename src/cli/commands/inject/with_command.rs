@@ -28,19 +28,19 @@ const HUSH_NEEDS_STOP: &str =
 
 impl Invocation<'_> {
     pub(super) fn run_command(&self, command: &Command) -> Result<ExitCode> {
-        let starts_alone = self.has_empty_target();
+        let was_target_empty = self.has_empty_target();
         if let Some(after) = self.args.after {
-            return self.inject_after(after, command, starts_alone);
+            return self.inject_after(after, command, was_target_empty);
         }
         let (fault, signals) = self.inject(HeldUntil::CommandExits)?;
         match self.start_command(command) {
-            Ok(running) => self.finish_command(running, fault, signals, starts_alone),
+            Ok(running) => self.finish_command(running, fault, signals, was_target_empty),
             Err(error) => Err(fault.handle.roll_back(error)),
         }
     }
 
     /// Starts the command first.
-    fn inject_after(&self, delay: Duration, command: &Command, starts_alone: bool) -> Result<ExitCode> {
+    fn inject_after(&self, delay: Duration, command: &Command, was_target_empty: bool) -> Result<ExitCode> {
         let mut signals = Signals::catch()?;
         let mut running = self.start_command(command)?;
 
@@ -54,7 +54,7 @@ impl Invocation<'_> {
 
         match self.inject(HeldUntil::CommandExits) {
             // Only this queue has the signals that arrived during planning.
-            Ok((fault, _)) => self.finish_command(running, fault, signals, starts_alone),
+            Ok((fault, _)) => self.finish_command(running, fault, signals, was_target_empty),
             Err(error) => {
                 out::note("the fault could not be injected; sending SIGTERM to the command");
                 running.stop(&mut signals)?;
@@ -73,7 +73,7 @@ impl Invocation<'_> {
         mut running: Running,
         mut fault: HeldFault,
         mut signals: Signals,
-        starts_alone: bool,
+        was_target_empty: bool,
     ) -> Result<ExitCode> {
         let mut is_reported = false;
         let exit = loop {
@@ -99,7 +99,7 @@ impl Invocation<'_> {
         let code = running.wait(&mut signals, |_| {})?;
 
         let healed = self.report_end(&mut fault)?;
-        self.report_verdict(&fault.name, &healed, code, early_heal, starts_alone);
+        self.report_verdict(&fault.name, &healed, code, early_heal, was_target_empty);
         Ok(self.exit_code(code, &healed.evidence))
     }
 
@@ -110,7 +110,7 @@ impl Invocation<'_> {
         healed: &HealedFault,
         code: u8,
         early_heal: Option<String>,
-        starts_alone: bool,
+        was_target_empty: bool,
     ) {
         let evidence = &healed.evidence;
         let has_failed = !matches!(code, 0 | CTRL_C_CODE);
@@ -121,7 +121,7 @@ impl Invocation<'_> {
         match evidence.verdict() {
             Verdict::Tested => {
                 let suffix = early_heal.map(|text| format!("; {text}")).unwrap_or_default();
-                out::error(&(tested(healed, self.only_local_source(starts_alone)) + &suffix));
+                out::error(&(tested(healed, self.only_local_source(was_target_empty)) + &suffix));
             }
             // A command that could not be started explains the missing hits.
             Verdict::Untested if matches!(code, NOT_EXECUTABLE | NOT_FOUND) => {}
@@ -144,8 +144,8 @@ impl Invocation<'_> {
     }
 
     /// Names the only program in the target that could hit the fault, if there is one.
-    fn only_local_source(&self, starts_alone: bool) -> Option<String> {
-        if starts_alone && self.then.is_none() && self.has_empty_target() {
+    fn only_local_source(&self, was_target_empty: bool) -> Option<String> {
+        if was_target_empty && self.then.is_none() && self.has_empty_target() {
             return Some("the command".into());
         }
         self.injection.scope().map(ProgramScope::subject)

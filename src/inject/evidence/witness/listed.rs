@@ -38,7 +38,7 @@ pub(in crate::inject) fn mark_leftovers(plans: &mut FaultPlans) -> Result<()> {
             // After an earlier `dead-process`, the server has no socket that would lead to such a client.
             orphans = Some(surroundings.target.orphans_on_machine()?);
         }
-        sockets.add_linked(orphans.iter().flatten());
+        sockets.add_linked(orphans.iter().flatten().filter(|socket| plan.fault.is_about(socket.local, socket.remote)));
 
         let leftovers = sockets.leftovers(&plan.fault);
         drop(surroundings);

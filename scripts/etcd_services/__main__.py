@@ -66,7 +66,7 @@ def measure(args: argparse.Namespace) -> results.Results:
     playdead = args.playdead or prepare.build_playdead(["--release"])
     results.save_versions(install(programs, playdead, commit), records)
 
-    COMMAND.say(f"the records are in {records}; pass that to --resume after an interruption")
+    COMMAND.say(f"the records are in {records}; to continue later, pass that to --resume with the same filters")
     arguments = [playdead, ",".join(programs), ",".join(rounds), str(args.jobs or DEFAULT_JOBS), str(records)]
     prepare.run_isolated(*prepare.python_module("etcd_services.measure"), *arguments)
     return results.load(records)

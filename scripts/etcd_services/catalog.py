@@ -26,13 +26,15 @@ class Program:
     title: str
     # Empty if we know no setting that helps.
     settings: str = ""
+    # Whether works.sh writes a key, and waits until the program's watch has delivered it.
+    has_watch: bool = False
 
 
 # The keys are the directories in examples/services. The slowest come first.
 PROGRAMS = {
-    "kube-apiserver": Program("kube-apiserver"),
+    "kube-apiserver": Program("kube-apiserver", has_watch=True),
     "vault": Program("Vault"),
-    "patroni": Program("Patroni", "`loop_wait: 5` and `retry_timeout: 5`"),
+    "patroni": Program("Patroni", "`loop_wait: 5` and `retry_timeout: 5`", has_watch=True),
     "etcdctl-lock": Program(
         "etcdctl lock",
         "`--ttl 15 --keepalive-timeout 1s`, and a script that starts the job 3 s after it has the lock, and stops it "
@@ -41,9 +43,10 @@ PROGRAMS = {
     "traefik": Program(
         "Traefik",
         "The sysctls `tcp_keepalive_time=5`, `tcp_keepalive_intvl=1`, `tcp_keepalive_probes=3` and `tcp_retries2=4`",
+        has_watch=True,
     ),
     "coredns": Program("CoreDNS", "The sysctl `tcp_retries2=4`"),
-    "vip-manager": Program("vip-manager"),
+    "vip-manager": Program("vip-manager", has_watch=True),
 }
 
 

@@ -5,8 +5,6 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from etcd_tables.command import INTERRUPTED
-
 from .catalog import OUTAGE_ROUNDS
 from .example import Example
 from .results import Run
@@ -56,6 +54,4 @@ def drill(example: Example, rounds: list[str], record: Path) -> dict[str, Run]:
         finished = subprocess.run(
             command, cwd=example.directory, env=example.environment, stdout=log, stderr=log, check=False
         )
-    if finished.returncode == INTERRUPTED:
-        raise KeyboardInterrupt
     return runs_of(read_turns(record), rounds, finished.returncode)

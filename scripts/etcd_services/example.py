@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from .catalog import EXAMPLES, INSTALLED, Service
+from .catalog import EXAMPLES, INSTALLED, PROGRAMS, Service
 
 DEFAULT_LIMIT = 15
 
@@ -22,6 +22,7 @@ DEFAULT_LIMIT = 15
 class Example:
     directory: Path
     environment: dict[str, str]
+    has_watch: bool
     # From the arguments of drill.sh.
     is_privileged: bool
     has_tls: bool
@@ -60,7 +61,7 @@ def seconds(text: str) -> int:
     return int(text.removesuffix("s"))
 
 
-def read_example(directory: Path, environment: dict[str, str]) -> Example:
+def read_example(directory: Path, environment: dict[str, str], has_watch: bool) -> Example:
     """Runs drill.sh with `echo` as its playdead."""
     with directory_with_playdead("/bin/echo") as stub:
         command = subprocess.check_output(["./drill.sh"], cwd=directory, env={**environment, "PATH": stub}, text=True)
@@ -76,7 +77,7 @@ def read_example(directory: Path, environment: dict[str, str]) -> Example:
     parser.add_argument("--setup")
     args, _ = parser.parse_known_args(command.split())
     args.recovery_limit = args.recovery_limit or args.limit
-    return Example(directory, environment, **vars(args))
+    return Example(directory, environment, has_watch, **vars(args))
 
 
 @contextmanager
@@ -91,4 +92,4 @@ def prepared(service: Service, playdead: str) -> Iterator[Example]:
             "TMPDIR": os.environ["TMPDIR"],
             "FIXED": "1" if service.variant == "fixed" else "",
         }
-        yield read_example(directory, environment)
+        yield read_example(directory, environment, PROGRAMS[service.program].has_watch)

@@ -5,8 +5,10 @@ python3 -m etcd_services.measure PLAYDEAD PROGRAMS ROUNDS JOBS RECORDS
 
 import itertools
 import json
+import signal
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,6 +22,9 @@ from .catalog import ROUND_GROUPS, Service, services
 from .example import prepared
 from .real import is_compared
 from .results import Cell, Row, Run
+
+# Ctrl-C also ends the runs that are in progress, so their results must not be saved.
+IS_INTERRUPTED = threading.Event()
 
 
 @dataclass(frozen=True)
@@ -45,9 +50,7 @@ class Batch:
         arguments = [self.playdead, self.service.program, self.service.variant, name, str(record)]
         try:
             run_isolated(*in_lab(self.playdead), *python_module("etcd_services.real"), *arguments)
-        except subprocess.CalledProcessError as error:
-            if error.returncode == INTERRUPTED:
-                raise KeyboardInterrupt from error
+        except subprocess.CalledProcessError:
             return Run("untested", "no result")
         return Run(**json.loads(record.with_suffix(".json").read_text()))
 
@@ -68,10 +71,11 @@ class Batch:
         self.directory.mkdir(exist_ok=True)
         saved = results.load_row(self.directory)
         row = {name: saved.get(name, Cell()).to_resume() for name in self.rounds}
-        results.save_cells(row, self.directory)
-        while self.add_next_run(row):
+        while not IS_INTERRUPTED.is_set():
             results.save_cells(row, self.directory)
-        print(f"{self.service.name}: finished {', '.join(self.rounds)}", file=sys.stderr)
+            if not self.add_next_run(row):
+                print(f"{self.service.name}: finished {', '.join(self.rounds)}", file=sys.stderr)
+                return
 
 
 def batches(playdead: str, programs: list[str], rounds: list[str], records: Path) -> list[Batch]:
@@ -86,13 +90,14 @@ def batches(playdead: str, programs: list[str], rounds: list[str], records: Path
 def main() -> None:
     playdead, programs, rounds, jobs, directory = sys.argv[1:]
     records = Path(directory)
+    signal.signal(signal.SIGINT, lambda *_: IS_INTERRUPTED.set())
     try:
         with ThreadPoolExecutor(int(jobs)) as pool:
             list(pool.map(Batch.measure, batches(playdead, programs.split(","), rounds.split(","), records)))
-    except KeyboardInterrupt:
-        sys.exit(INTERRUPTED)
     finally:
         give_to_owner(records)
+    if IS_INTERRUPTED.is_set():
+        sys.exit(INTERRUPTED)
 
 
 if __name__ == "__main__":

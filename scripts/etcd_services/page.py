@@ -6,7 +6,7 @@ from .catalog import PROGRAMS, ROUNDS, VARIANTS, Service, services
 from .real import COUNTERPARTS
 from .results import Cell, Results, Row, Run
 
-# By their causes, the worst first.
+# The words for each cause of a failure. The worst comes first.
 SYMPTOMS = {
     "check": "Acts without its lock or key",
     "exit": "Exits",
@@ -26,16 +26,20 @@ def failed_rounds(row: Row, cause: str) -> str:
     return ", ".join(names)
 
 
+def has_all_verdicts(row: Row) -> bool:
+    return bool(row) and not any(cell.is_untested for cell in row.values())
+
+
 def render_failures(results: Results) -> str:
     lines = []
     for name, program in PROGRAMS.items():
         rows = [results.rows.get(Service(name, variant), {}) for variant in VARIANTS]
         for cause, symptom in SYMPTOMS.items():
             if any(failed_rounds(row, cause) for row in rows):
-                cells = [failed_rounds(row, cause) or ("none" if row else "-") for row in rows]
+                cells = [failed_rounds(row, cause) or ("none" if has_all_verdicts(row) else "-") for row in rows]
                 lines.append([program.title, symptom, *cells])
     if not lines:
-        return "No round has failed."
+        return "No run has failed."
     return table(["Program", "Failure", "Rounds, with the defaults", "With the fixed settings"], lines)
 
 
@@ -57,7 +61,7 @@ def times_table(results: Results, variant: str) -> list[str]:
 
 
 def count_confirmed(cells: list[Cell]) -> list[str]:
-    """Of the passes, and of the failures."""
+    """Returns one table cell for the passes, and one for the failures."""
     passes = [cell for cell in cells if not cell.count("failed")]
     failures = [cell for cell in cells if cell.count("failed")]
     return [f"{sum(cell.is_confirmed for cell in part)} of {len(part)}" if part else "-" for part in (passes, failures)]

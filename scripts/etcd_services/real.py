@@ -42,6 +42,8 @@ def fail_followers(failure: Failure, lab: Lab, trial: Trial) -> None:
     late_recovery = None
     for member in each_member(trial):
         lab.make_follower(member)
+        if late_recovery:
+            trial.require_recovery()
         with repeating(trial.require_always):
             failure.begin(lab, member)
             trial.require_failover(time.monotonic() + trial.example.limit)
@@ -84,9 +86,9 @@ def flap_followers(failure: Failure, lab: Lab, trial: Trial) -> None:
 
 def request_during_outage(trial: Trial, began: float) -> Process:
     """Returns the last request, whose write the service has missed."""
-    limit = began + trial.example.limit
-    while time.monotonic() < limit:
-        trial.time_request(limit)
+    deadline = began + trial.example.limit
+    while time.monotonic() < deadline:
+        trial.time_request(deadline)
     pending = trial.start_check()
     time.sleep(WRITE_TIME)
     return pending
@@ -130,26 +132,29 @@ def measure_restart(trial: Trial) -> float:
 
 
 def start_member_down(lab: Lab, trial: Trial) -> None:
-    start_time = measure_restart(trial)
+    """The host is off, and then boots. A member that is only plugged in again would add a spell of `no-quorum`."""
+    start_duration = measure_restart(trial)
     for member in each_member(trial):
         lab.make_follower(member)
         trial.stop_service()
         UNPLUG.begin(lab, member)
+        KILL.begin(lab, member)
         trial.start_service()
-        trial.require_failover(time.monotonic() + start_time + trial.example.limit)
+        trial.require_failover(time.monotonic() + start_duration + trial.example.limit)
         UNPLUG.end(lab, member)
+        KILL.end(lab, member)
         trial.require_recovery()
         trial.require_always()
 
 
 def start_alone(_lab: Lab, trial: Trial) -> None:
-    start_time = measure_restart(trial)
+    start_duration = measure_restart(trial)
     trial.stop_service()
     trial.cluster.close_service_port()
     trial.start_service()
     pending = request_during_outage(trial, time.monotonic())
     trial.cluster.open_service_port()
-    trial.require_recovery(pending, start_time)
+    trial.require_recovery(pending, start_duration)
     trial.require_always()
 
 
@@ -170,7 +175,7 @@ COUNTERPARTS = {
     "all-refused": Counterpart("The members restart without the service's port", all_refused),
     "all-silent": Counterpart("The service is unplugged", all_silent),
     "long-outage": Counterpart("As for all-refused, with a compaction", long_outage),
-    "start-member-down": Counterpart("As for dead-host, before the start", start_member_down),
+    "start-member-down": Counterpart("The member is unplugged and killed", start_member_down),
     "start-alone": Counterpart("As for all-refused, before the start", start_alone),
 }
 

@@ -74,6 +74,7 @@ class Trial:
         self.check_endpoints = [SPARE_ENDPOINT]
         self.long_wait: float = LONG_WAIT
         self.may_exit = False
+        self.has_worked = False
         if example.setup and self.start_check(example.setup).wait(START_TIMEOUT) != 0:
             raise NotPassedError("untested", "--setup failed")
         self.start_service()
@@ -105,6 +106,8 @@ class Trial:
     def supervise(self) -> None:
         if self.service.poll() is None:
             return
+        if not self.has_worked:
+            raise NotPassedError("untested", "the service exited before the failure")
         if not self.may_exit:
             raise NotPassedError("failed", "exited", "exited")
         stop(self.service)
@@ -127,7 +130,7 @@ class Trial:
         return exit_code
 
     def time_request(self, deadline: float = math.inf) -> float:
-        """A request that fails takes for ever."""
+        """Returns infinity if the request fails."""
         time.sleep(CHECK_INTERVAL)
         start = time.monotonic()
         exit_code = self.finish_check(self.start_check(), min(deadline, start + self.example.limit))
@@ -139,17 +142,24 @@ class Trial:
         while self.time_request() == math.inf:
             if time.monotonic() > start + START_TIMEOUT:
                 raise NotPassedError("untested", "the service did not start")
-        start_time = time.monotonic() - start
+        start_duration = time.monotonic() - start
 
         usual_duration = max(self.time_request() for _ in range(USUAL_REQUESTS))
         if usual_duration == math.inf:
             raise NotPassedError("untested", "the service had an error before the failure")
         self.long_wait = max(LONG_WAIT, self.example.limit / 4, 3 * usual_duration)
-        return start_time
+        self.has_worked = True
+        return start_duration
 
     def require_check(self, script: str | None) -> None:
-        if script and self.finish_check(self.start_check(script), time.monotonic() + self.example.limit) != 0:
+        """The examples' checks exit with 1 for a violation, and with 2 if they cannot read etcd."""
+        if not script:
+            return
+        exit_code = self.finish_check(self.start_check(script), time.monotonic() + self.example.limit)
+        if exit_code == 1:
             raise NotPassedError("failed", f"{script} failed", "check-failed")
+        if exit_code != 0:
+            raise NotPassedError("untested", f"{script} gave no result")
 
     def require_always(self) -> None:
         self.require_check(self.example.always)
@@ -175,12 +185,19 @@ class Trial:
             if duration < math.inf:
                 last_success = time.monotonic()
 
-    def require_recovery(self, pending: Process | None = None, start_time: float = 0) -> None:
+    def require_catch_up(self, pending: Process, deadline: float) -> None:
+        exit_code = self.finish_check(pending, deadline)
+        if exit_code is None:
+            raise NotPassedError("failed", "did not catch up in time", "not-recovered")
+        if exit_code != 0 and self.example.has_watch:
+            raise NotPassedError("untested", "the request did not wait for the missed write")
+
+    def require_recovery(self, pending: Process | None = None, start_duration: float = 0) -> None:
         """Within the limit, the pending request must end, and a series without an error or a long wait must begin."""
         self.note("the failure has ended")
-        deadline = time.monotonic() + self.example.recovery_limit + start_time
-        if pending and self.finish_check(pending, deadline) is None:
-            raise NotPassedError("failed", "did not catch up in time", "not-recovered")
+        deadline = time.monotonic() + self.example.recovery_limit + start_duration
+        if pending:
+            self.require_catch_up(pending, deadline)
         while not all(self.time_request() <= self.long_wait for _ in range(RECOVERY_REQUESTS)):
             if time.monotonic() > deadline:
                 raise NotPassedError("failed", "did not recover in time", "not-recovered")

@@ -4,7 +4,7 @@ import pytest
 from etcd_services import catalog, drills, page, results
 from etcd_services.__main__ import report
 from etcd_services.catalog import PROGRAMS, ROUNDS, Service
-from etcd_services.measure import Batch
+from etcd_services.measure import IS_INTERRUPTED, Batch
 from etcd_services.results import Cell, Results, Run
 from etcd_tables import evidence
 from etcd_tables.markdown import replace_generated
@@ -107,6 +107,14 @@ def test_resuming_keeps_every_verdict_and_repeats_only_what_is_missing(measure, 
     measure([], [])
     expected = {"dead-host": Cell([FAILED] * 3, [PASSED] * 3), "election": Cell([PASSED], [PASSED])}
     assert results.load_row(tmp_path) == expected
+
+
+def test_a_drill_that_ctrl_c_has_ended_is_not_saved(monkeypatch, tmp_path):
+    results.save_cells({"dead-host": Cell([FAILED])}, tmp_path)
+    monkeypatch.setattr(Batch, "run_drill", lambda *_: IS_INTERRUPTED.set() or {"dead-host": UNTESTED})
+    Batch("playdead", TRAEFIK, ["dead-host"], tmp_path).measure()
+    IS_INTERRUPTED.clear()
+    assert results.load_row(tmp_path) == {"dead-host": Cell([FAILED])}
 
 
 def test_resuming_drops_a_pause_but_keeps_a_doubt_about_the_service(measure):

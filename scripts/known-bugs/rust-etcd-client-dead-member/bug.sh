@@ -2,7 +2,7 @@
 title="Rust's etcd-client keeps sending requests to a dead member"
 link=https://github.com/etcdv3/etcd-client/issues/39
 cause="The library balances requests over all endpoints with tonic, which does not take an endpoint out of use when it
-  cannot connect. Each request that is sent there fails. Timeouts and keepalives do not change that."
+  cannot connect. Each request that is sent there fails."
 fault="One of the client's three members looks like a dead process. After the client has had 20 more results, its next
   40 writes are counted."
 control="Go's clientv3 writes under the same fault."

@@ -19,10 +19,14 @@ def failed_rounds(row: Row, cause: str) -> str:
     """A round is listed once, under its worst cause."""
     names = []
     for name, cell in row.items():
-        causes = [known for known in SYMPTOMS if any(run.cause == known for run in cell.runs)]
-        if causes[:1] == [cause]:
-            failed = cell.count("failed")
-            names.append(name if failed == len(cell.runs) else f"{name} ({failed} of {len(cell.runs)} runs)")
+        runs = cell.real if cell.fails_only_for_real else cell.runs
+        causes = [run.cause for run in runs if run.cause]
+        if min(causes, key=list(SYMPTOMS).index, default=None) != cause:
+            continue
+        if cell.fails_only_for_real:
+            names.append(f"{name} ({len(causes)} of {len(runs)} real runs)")
+        else:
+            names.append(name if len(causes) == len(runs) else f"{name} ({len(causes)} of {len(runs)} runs)")
     return ", ".join(names)
 
 
@@ -49,13 +53,18 @@ def verdict_of(run: Run) -> Verdict:
     return Verdict(Result.FAILED, "fails") if run.result == "failed" else UNTESTED
 
 
+def render_time(cell: Cell) -> str:
+    text = render_cell([verdict_of(run) for run in cell.runs])
+    return f"{text}, **but a real run failed**" if cell.fails_only_for_real else text
+
+
 def times_table(results: Results, variant: str) -> list[str]:
     rows = {service: row for service, row in results.rows.items() if service.variant == variant}
     lines = []
     for name in ROUNDS:
         cells = [row.get(name, Cell()) for row in rows.values()]
         if any(cell.runs for cell in cells):
-            lines.append([name, *(render_cell([verdict_of(run) for run in cell.runs]) for cell in cells)])
+            lines.append([name, *map(render_time, cells)])
     header = [variant.capitalize(), *(PROGRAMS[service.program].title for service in rows)]
     return [table(header, lines)] if lines else []
 

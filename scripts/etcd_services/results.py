@@ -54,10 +54,13 @@ class Cell:
         return self.count("untested") == len(self.runs)
 
     @property
+    def fails_only_for_real(self) -> bool:
+        return not self.count("failed") and any(run.result == "failed" for run in self.real)
+
+    @property
     def needs_drill(self) -> bool:
         has_always_passed = 0 < self.count("passed") == len(self.runs)
-        is_contradicted = any(run.result == "failed" for run in self.real)
-        return (is_contradicted or not has_always_passed) and len(self.runs) < MAX_RUNS
+        return (self.fails_only_for_real or not has_always_passed) and len(self.runs) < MAX_RUNS
 
     @property
     def needs_real(self) -> bool:

@@ -70,8 +70,8 @@ def measure(monkeypatch, tmp_path):
     ("drilled", "real", "text", "doubt"),
     [
         ([PASSED], [PASSED], "2 s", None),
-        ([PASSED] * 3, [FAILED, PASSED], "2 s", None),
-        ([PASSED] * 3, [FAILED] * 3, "2 s", UNCONFIRMED),
+        ([PASSED] * 3, [FAILED, PASSED], "2 s, **but a real run failed**", None),
+        ([PASSED] * 3, [FAILED] * 3, "2 s, **but a real run failed**", UNCONFIRMED),
         ([PASSED, FAILED, FAILED], [FAILED], "**varies: 2 s (1 of 3); fails (2 of 3)**", None),
         ([PASSED], [UNTESTED] * 3, "2 s", UNCONFIRMED),
         ([FAILED] * 3, [FAILED], "**fails**", None),
@@ -139,6 +139,7 @@ def test_a_contradiction_is_shown_even_if_a_later_run_agrees():
     text = page.render_details(Results(rows={TRAEFIK: row}))
     assert "| Traefik, defaults | dead-host | passed | failed: stuck on etcd1; passed |" in text
     assert "| Total |  | 1 of 1 | 0 of 1 |" in text
+    assert "dead-host (1 of 2 real runs), election |" in page.render_failures(Results(rows={TRAEFIK: row}))
 
 
 def test_a_failed_round_is_listed_under_its_worst_cause():

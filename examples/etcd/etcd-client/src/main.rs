@@ -128,7 +128,8 @@ async fn main() -> Result<(), Error> {
         }
         if switches {
             client.add_endpoint(&endpoints[1]).await?;
-            client.remove_endpoint(&endpoints[0]).await?;
+            // Without the scheme, this succeeds but removes nothing.
+            client.remove_endpoint(format!("http://{}", endpoints[0])).await?;
             endpoints.rotate_left(1);
         }
         sleep(RETRY_DELAY).await;

@@ -61,7 +61,7 @@ impl Limits {
         self.gap.unwrap_or(self.timeout)
     }
 
-    pub(super) fn for_recovery(self) -> Duration {
+    pub(crate) fn for_recovery(self) -> Duration {
         self.recover.unwrap_or(self.timeout)
     }
 }

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
 
 use serde::Serialize;
 
 use super::details::{indented, sections};
-use crate::drill::{EtcdOptions, Plan, Victims};
+use crate::drill::{EtcdOptions, Limits, Plan, Victims};
 use crate::fault::joined;
 use crate::record::outcome::{CheckKind, Outcome};
 use crate::record::{EtcdRound, MemberRoles, RoundReport, RoundResult, RunResult, line};
@@ -29,14 +28,13 @@ pub(super) struct EtcdSummary {
 
 impl EtcdSummary {
     /// The heading, the table and the details. `rounds` begins with the one without a fault.
-    pub(super) fn sections(&self, rounds: &[&RoundReport], limit: Duration, out: Option<&Path>) -> Vec<String> {
+    pub(super) fn sections(&self, rounds: &[&RoundReport], limits: Limits, out: Option<&Path>) -> Vec<String> {
         let Some((baseline, rounds)) = rounds.split_first() else { return Vec::new() };
         let shown: Vec<_> = rounds.iter().copied().filter(|round| !is_after_stop(round)).collect();
         let mut table = table::new(["FAILURE", "MEMBER", "EACH SECOND", "RESULT"]);
         table.add_rows(shown.iter().map(|round| row(round)));
 
-        let legend = format!("\n. works   x fails or waits   | the failure begins or ends   (limit: {limit:?})\n");
-        let mut parts = vec![self.heading(baseline) + &table::text(&table) + &legend];
+        let mut parts = vec![self.heading(baseline) + &table::text(&table) + &legend(limits)];
         parts.extend(sections(&shown, |round| details(round, out)));
         if out.is_none() && rounds.iter().any(|round| round.result == RoundResult::Failed) {
             parts.push("to save the service's whole log, add --out DIR\n".into());
@@ -98,6 +96,14 @@ impl EtcdSummary {
         };
         line(&format!("{cluster}; the service {usage}")) + "\n"
     }
+}
+
+fn legend(limits: Limits) -> String {
+    let mut limit = format!("{:?}", limits.for_gaps());
+    if limits.for_recovery() != limits.for_gaps() {
+        limit = format!("{limit}; to recover: {:?}", limits.for_recovery());
+    }
+    format!("\n. works   x fails or waits   | the failure begins or ends   (limit: {limit})\n")
 }
 
 fn row(round: &RoundReport) -> [String; 4] {
@@ -195,4 +201,22 @@ fn omission_advice(rounds: &[&RoundReport]) -> Option<String> {
         return None;
     }
     Some(format!("to omit the rounds that are not possible with this cluster, use\n  --kinds {}\n", kinds.join(",")))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn the_legend_names_the_limit_for_recovery_only_if_it_differs() {
+        let limits = |recover| Limits {
+            gap: Some(Duration::from_secs(15)),
+            recover: Some(Duration::from_secs(recover)),
+            ..Limits::default()
+        };
+        assert!(legend(limits(15)).ends_with("(limit: 15s)\n"));
+        assert!(legend(limits(40)).ends_with("(limit: 15s; to recover: 40s)\n"));
+    }
 }

@@ -44,7 +44,7 @@ fn replay(drill: &str, problems: &str) {
     let summary = EtcdSummary { version: Some("3.5".into()), members: Vec::new(), options };
     // The first row stands in for the round without a fault, which gives the heading.
     let rows: Vec<_> = reports[..1].iter().chain(&reports).collect();
-    let mut sections = summary.sections(&rows, recordings[0].1.limits.for_gaps(), None);
+    let mut sections = summary.sections(&rows, recordings[0].1.limits, None);
     sections.push(summary.verdict(&rows[1..], if found.is_empty() { RunResult::Passed } else { RunResult::Unmet }));
     expect_file![format!("{DRILLS}/{drill}.txt")].assert_eq(&(sections.join("\n") + "\n"));
     assert_eq!(found.join(" "), problems, "{drill}");

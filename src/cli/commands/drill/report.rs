@@ -68,7 +68,7 @@ impl Report<'_> {
     pub(super) fn text(&self) -> String {
         let rounds = self.rounds();
         if let Some(etcd) = &self.etcd {
-            let mut sections = etcd.sections(&rounds, self.limits.for_gaps(), self.out);
+            let mut sections = etcd.sections(&rounds, self.limits, self.out);
             sections.push(self.verdict(&rounds));
             return sections.join("\n");
         }

@@ -8,6 +8,9 @@ use super::spec::{Drill, DrillKind, EtcdOptions, Plan, Victims};
 /// The turns of a round for a service that uses every member of the private lab.
 const MAX_TURNS: usize = 3;
 
+/// The turns of `election` for a service that does not use every member.
+const ELECTION_TURNS: usize = 2;
+
 /// A round ends with its first failed turn. Few services fail `dead-process`, so it usually takes much longer than the
 /// other rounds with turns.
 const DEAD_PROCESS_COST: usize = 5;
@@ -57,14 +60,12 @@ fn split_plans(plans: &[&'static Plan], jobs: usize) -> Vec<Vec<&'static Plan>> 
 }
 
 fn cost(plan: &Plan) -> usize {
-    if plan.victims == Victims::InUse && plan.fault_kind() == Some(DrillKind::DeadProcess) {
-        DEAD_PROCESS_COST
-    } else if plan.victims == Victims::InUse {
-        MAX_TURNS
-    } else if plan.starts_service() {
-        START_COST
-    } else {
-        1
+    match plan.victims {
+        Victims::InUse if plan.fault_kind() == Some(DrillKind::DeadProcess) => DEAD_PROCESS_COST,
+        Victims::InUse => MAX_TURNS,
+        Victims::UnusedThenBusiest => ELECTION_TURNS,
+        _ if plan.starts_service() => START_COST,
+        _ => 1,
     }
 }
 
@@ -94,13 +95,13 @@ mod tests {
     }
 
     #[test]
-    fn a_round_with_a_turn_for_each_member_weighs_as_much_as_three_others() {
+    fn a_round_weighs_as_much_as_its_turns() {
         let find_plan = |name| Plan::all(true).into_iter().find(|plan| plan.name == name).unwrap();
         let plans = ["all-silent", "election", "all-refused", "all-restart", "dead-host"].map(find_plan);
         let mut names = Vec::new();
         for share in split_plans(&plans, 2) {
             names.push(share.iter().map(|plan| plan.name).collect::<Vec<_>>().join(" "));
         }
-        assert_eq!(names, ["all-restart dead-host", "all-silent election all-refused"]);
+        assert_eq!(names, ["all-refused dead-host", "all-silent election all-restart"]);
     }
 }

@@ -36,6 +36,8 @@ pub(super) struct Command {
     own_session: bool,
     /// `None` means playdead's own namespace.
     inside: Option<Inside>,
+    /// Whether that namespace had no process before the command started.
+    was_target_empty: bool,
 }
 
 impl Command {
@@ -53,7 +55,14 @@ impl Command {
         let privilege = privilege(args.user.as_deref(), args.privileged)?;
         // On a shared terminal, an unprivileged command could inject input into the calling root shell.
         let own_session = args.user.is_some() || (privilege.user().is_some() && is_on_terminal_of_root());
-        Ok(Some(Self { program: program.clone(), arguments: arguments.to_vec(), privilege, own_session, inside: None }))
+        Ok(Some(Self {
+            program: program.clone(),
+            arguments: arguments.to_vec(),
+            privilege,
+            own_session,
+            inside: None,
+            was_target_empty: false,
+        }))
     }
 
     /// Whether the command runs as root without capabilities. Unlike another user, it cannot gain any from a program file.
@@ -64,14 +73,19 @@ impl Command {
     /// Makes the command run in the namespace of `place`. Fails now if that would need sudo, and sudo refuses.
     pub(super) fn move_into(&mut self, executor: &Executor, place: TargetSelector) -> Result<()> {
         self.inside = Some(executor.find_inside(place)?);
+        self.was_target_empty = self.is_target_empty();
         if sudo::is_needed()? {
             sudo_enter::sudo_command()?;
         }
         Ok(())
     }
 
-    /// Whether the command runs inside a target that has no process right now.
-    pub(super) fn has_empty_target(&self) -> bool {
+    /// Whether the target had no process before the command, and has none after it. Call this once it has exited.
+    pub(super) fn was_alone_in_target(&self) -> bool {
+        self.was_target_empty && self.is_target_empty()
+    }
+
+    fn is_target_empty(&self) -> bool {
         let Some(inside) = &self.inside else { return false };
         inside.open().and_then(|ns| ns.id()).is_ok_and(|id| ProcessTable::default().is_netns_empty(id))
     }
@@ -79,7 +93,14 @@ impl Command {
     /// Builds the `--then` command. It keeps playdead's privileges because it has to stop the peer process.
     pub(super) fn shell(command: &OsStr) -> Self {
         let arguments = vec!["-c".into(), command.to_owned()];
-        Self { program: "sh".into(), arguments, privilege: Privilege::Kept, own_session: false, inside: None }
+        Self {
+            program: "sh".into(),
+            arguments,
+            privilege: Privilege::Kept,
+            own_session: false,
+            inside: None,
+            was_target_empty: false,
+        }
     }
 
     /// Starts the command in the fault's scope, if there is one. If the program cannot be executed, reports that and

@@ -28,19 +28,18 @@ const HUSH_NEEDS_STOP: &str =
 
 impl Invocation<'_> {
     pub(super) fn run_command(&self, command: &Command) -> Result<ExitCode> {
-        let was_target_empty = self.has_empty_target();
         if let Some(after) = self.args.after {
-            return self.inject_after(after, command, was_target_empty);
+            return self.inject_after(after, command);
         }
         let (fault, signals) = self.inject(HeldUntil::CommandExits)?;
         match self.start_command(command) {
-            Ok(running) => self.finish_command(running, fault, signals, was_target_empty),
+            Ok(running) => self.finish_command(running, fault, signals),
             Err(error) => Err(fault.handle.roll_back(error)),
         }
     }
 
     /// Starts the command first.
-    fn inject_after(&self, delay: Duration, command: &Command, was_target_empty: bool) -> Result<ExitCode> {
+    fn inject_after(&self, delay: Duration, command: &Command) -> Result<ExitCode> {
         let mut signals = Signals::catch()?;
         let mut running = self.start_command(command)?;
 
@@ -54,7 +53,7 @@ impl Invocation<'_> {
 
         match self.inject(HeldUntil::CommandExits) {
             // Only this queue has the signals that arrived during planning.
-            Ok((fault, _)) => self.finish_command(running, fault, signals, was_target_empty),
+            Ok((fault, _)) => self.finish_command(running, fault, signals),
             Err(error) => {
                 out::note("the fault could not be injected; sending SIGTERM to the command");
                 running.stop(&mut signals)?;
@@ -68,13 +67,7 @@ impl Invocation<'_> {
     }
 
     /// Heals at the planned end, when the command exits, at the first terminating signal, or for a replacement.
-    fn finish_command(
-        &self,
-        mut running: Running,
-        mut fault: HeldFault,
-        mut signals: Signals,
-        was_target_empty: bool,
-    ) -> Result<ExitCode> {
+    fn finish_command(&self, mut running: Running, mut fault: HeldFault, mut signals: Signals) -> Result<ExitCode> {
         let mut is_reported = false;
         let exit = loop {
             let exit = running.wait_until(&mut signals, fault.next_wake(), |origin| {
@@ -99,19 +92,12 @@ impl Invocation<'_> {
         let code = running.wait(&mut signals, |_| {})?;
 
         let healed = self.report_end(&mut fault)?;
-        self.report_verdict(&fault.name, &healed, code, early_heal, was_target_empty);
+        self.report_verdict(&fault.name, &healed, code, early_heal);
         Ok(self.exit_code(code, &healed.evidence))
     }
 
     /// `code` is the command's exit code.
-    fn report_verdict(
-        &self,
-        name: &str,
-        healed: &HealedFault,
-        code: u8,
-        early_heal: Option<String>,
-        was_target_empty: bool,
-    ) {
+    fn report_verdict(&self, name: &str, healed: &HealedFault, code: u8, early_heal: Option<String>) {
         let evidence = &healed.evidence;
         let has_failed = !matches!(code, 0 | CTRL_C_CODE);
         if has_failed || evidence.verdict() != Verdict::Tested {
@@ -121,7 +107,7 @@ impl Invocation<'_> {
         match evidence.verdict() {
             Verdict::Tested => {
                 let suffix = early_heal.map(|text| format!("; {text}")).unwrap_or_default();
-                out::error(&(tested(healed, self.only_local_source(was_target_empty)) + &suffix));
+                out::error(&(tested(healed, self.only_local_source()) + &suffix));
             }
             // A command that could not be started explains the missing hits.
             Verdict::Untested if matches!(code, NOT_EXECUTABLE | NOT_FOUND) => {}
@@ -144,15 +130,11 @@ impl Invocation<'_> {
     }
 
     /// Names the only program in the target that could hit the fault, if there is one.
-    fn only_local_source(&self, was_target_empty: bool) -> Option<String> {
-        if was_target_empty && self.then.is_none() && self.has_empty_target() {
+    fn only_local_source(&self) -> Option<String> {
+        if self.then.is_none() && self.command.as_ref().is_some_and(Command::was_alone_in_target) {
             return Some("the command".into());
         }
         self.injection.scope().map(ProgramScope::subject)
-    }
-
-    fn has_empty_target(&self) -> bool {
-        self.command.as_ref().is_some_and(Command::has_empty_target)
     }
 
     fn is_hush(&self) -> bool {

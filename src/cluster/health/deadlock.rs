@@ -10,9 +10,10 @@ pub(crate) fn stateful_set_deadlock(cluster: &Cluster, snapshot: &Snapshot) -> O
     }
     let voters: Vec<_> = cluster.members().map(|node| &*node.name).filter(|name| snapshot.is_voter(name)).collect();
     cluster.members().find_map(|member| {
-        let view = snapshot.view(&member.name, None)?;
-        let pod = member.pod.as_ref().filter(|_| view.is_live_without_quorum())?;
-        let deadlock = pod.blocks_stateful_set(&voters);
+        if !snapshot.view(&member.name, None)?.is_live_without_quorum() {
+            return None;
+        }
+        let deadlock = member.pod.as_ref()?.blocks_stateful_set(&voters);
         deadlock.inspect_err(|error| log::debug!("cannot check for a deadlock: {error:#}")).ok()?
     })
 }

@@ -107,13 +107,16 @@ impl<'a> History<'a> {
     }
 
     pub(in crate::drill) fn revision(&self) -> Result<i64> {
-        let reply = self.request("/v3/kv/range", &json!({ "key": FILLER_KEY }))?;
-        number(&reply["header"]["revision"]).context("a reply has no revision")
+        self.header_number("revision")
     }
 
     pub(in crate::drill) fn raft_term(&self) -> Result<i64> {
+        self.header_number("raft_term")
+    }
+
+    fn header_number(&self, field: &str) -> Result<i64> {
         let reply = self.request("/v3/kv/range", &json!({ "key": FILLER_KEY }))?;
-        number(&reply["header"]["raft_term"]).context("a reply has no Raft term")
+        number(&reply["header"][field]).with_context(|| format!("a reply has no {field}"))
     }
 
     /// Whether a key that was written in these revisions has another value now.

@@ -130,6 +130,11 @@ impl NetnsFacts {
         !self.here.is_empty() && self.ports.is_empty()
     }
 
+    /// Whether the namespace has a bridge port, or has IP forwarding turned on.
+    pub(crate) fn bridges_or_forwards(&self) -> bool {
+        !self.ports.is_empty() || self.forwards
+    }
+
     /// Whether the namespace routes or bridges between devices. Containers inherit IP forwarding from their host, but
     /// most have only one device.
     pub(crate) fn joins_devices(&self) -> bool {

@@ -160,7 +160,7 @@ pub(super) fn plan_share(mut share: Fault, namespace: Namespace) -> Result<Draft
     let mut notes = routing::notes(&share, &facts);
     notes.extend(moving_addresses::virtual_mac_note(&share));
     let blocks_hosts = share.peers.iter().any(|peer| peer.ports.is_none());
-    if blocks_hosts && (!facts.ports.is_empty() || facts.forwards) {
+    if blocks_hosts && facts.bridges_or_forwards() {
         notes.push(Note::caveat(format!(
             "forwarding is enabled {}, so blocked nodes also lose their routes through that namespace",
             in_place(label)

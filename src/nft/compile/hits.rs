@@ -125,7 +125,7 @@ impl Compiler<'_> {
     pub(super) fn record_hits(&self, table: &mut Table) {
         // Each table that records slows down the commit. Container engines turn on forwarding before they
         // add a bridge.
-        let may_bridge = !self.facts.ports.is_empty() || self.facts.forwards;
+        let may_bridge = self.facts.bridges_or_forwards();
         if self.fault.hit_check == HitCheck::Off || (table.family == Family::Bridge && !may_bridge) {
             return;
         }

@@ -32,8 +32,7 @@ pub(in crate::inject) fn mark_leftovers(plans: &mut FaultPlans) -> Result<()> {
         }
         let surroundings = Surroundings::of(plan);
         let mut sockets = sockets_with_clients(plan, &surroundings)?;
-        let may_have_outside_clients =
-            !plan.facts.here.is_empty() || plan.facts.forwards || !plan.facts.ports.is_empty();
+        let may_have_outside_clients = !plan.facts.here.is_empty() || plan.facts.bridges_or_forwards();
         if may_have_outside_clients && orphans.is_none() {
             // After an earlier `dead-process`, the server has no socket that would lead to such a client.
             orphans = Some(surroundings.target.orphans_on_machine()?);

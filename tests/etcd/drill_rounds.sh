@@ -51,6 +51,26 @@ test_a_health_url_never_passes_a_long_outage_and_etcd_shows_a_cancelled_watch() 
   holds '.rounds[1].code == "catch-up-unproven"'
 }
 
+# The health URL answers before the watch is open. etcdctl exits when etcd cancels its watch.
+# tier: slow
+test_a_watch_that_opens_after_the_first_success_must_survive_a_long_outage() {
+  drill 3 --etcd --down 6s --every 500ms --kinds long-outage --request http://127.0.0.1:8000 -- sh -c '
+    (until curl -so /dev/null 127.0.0.1:8000; do sleep 0.2; done; sleep 6; etcdctl watch config) &
+    while sleep 0.5; do etcdctl get config; done &
+    exec python3 -m http.server --bind 127.0.0.1 8000'
+  holds '.rounds[1].code | IN("watches-missing", "watch-cancelled", "catch-up-unproven")'
+}
+
+# tier: slow
+test_a_health_url_does_not_pass_a_service_that_polls_with_short_watches() {
+  drill 3 --etcd --down 6s --settle 6s --every 500ms --kinds long-outage --request http://127.0.0.1:8000 -- sh -c '
+    while sleep 0.8; do
+      curl -s --max-time 0.2 -d "$0" "${ETCD_ENDPOINTS%%,*}/v3/watch"
+    done &
+    exec python3 -m http.server --bind 127.0.0.1 8000' '{"create_request": {"key": "a2V5"}}'
+  holds '.rounds[1].code | IN("watches-missing", "catch-up-unproven")'
+}
+
 # Each request lasts long enough to span the heal.
 # tier: slow
 test_a_request_that_waits_but_writes_nothing_does_not_show_a_first_read() {

@@ -71,4 +71,9 @@ impl CensusLog {
     pub(in crate::drill) fn lowest(&self, window: Duration) -> Option<Counts> {
         Counts::lowest(&self.since(Instant::now().checked_sub(window)?))
     }
+
+    /// The same for the usual counts.
+    pub(in crate::drill) fn usual(&self, window: Duration) -> Option<Counts> {
+        Counts::usual(&self.since(Instant::now().checked_sub(window)?))
+    }
 }

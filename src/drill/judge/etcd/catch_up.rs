@@ -23,7 +23,20 @@ impl Recording {
     }
 
     fn must_catch_up(&self) -> bool {
-        self.misses_writes() && self.before.counts.watches > 0
+        self.misses_writes() && self.uses_watches()
+    }
+
+    /// The expected count is zero for a service that polls with short watches, or has only just opened its first one.
+    fn uses_watches(&self) -> bool {
+        self.before.counts.watches > 0 || (!self.before.is_shared && self.has_watched_while_working())
+    }
+
+    /// Leaves out starts and recoveries, in which a service may watch only to wait for its lock.
+    fn has_watched_while_working(&self) -> bool {
+        let mid_outage = (self.fault.active + self.fault.ended()) / 2;
+        let readings = readings(self, &(self.before.working_since..mid_outage));
+        let (Some(first), Some(last)) = (readings.first(), readings.last()) else { return false };
+        total(first, |member| member.open) > 0 || increase(first, last, |member| member.started) > 0
     }
 }
 
@@ -45,7 +58,7 @@ pub(super) fn lacks_events(round: &Recording) -> bool {
         Some(Complication::Start) | None => false,
     };
     let has_events = events_between_readings(round, &round.working_time()).contains(&true);
-    needs_events && round.before.counts.watches > 0 && !has_events
+    needs_events && round.uses_watches() && !has_events
 }
 
 /// Whether etcd has cancelled a watch at a compacted revision, and the service has not replaced it.
@@ -143,6 +156,9 @@ fn events_between_readings(round: &Recording, during: &Range<Duration>) -> Vec<b
 }
 
 fn increase(earlier: &Census, later: &Census, counter: fn(&Watches) -> u64) -> u64 {
-    let total = |census: &Census| census.watches.values().flatten().map(counter).sum::<u64>();
-    total(later).saturating_sub(total(earlier))
+    total(later, counter).saturating_sub(total(earlier, counter))
+}
+
+fn total(census: &Census, counter: fn(&Watches) -> u64) -> u64 {
+    census.watches.values().flatten().map(counter).sum()
 }

@@ -59,14 +59,31 @@ impl Census {
 }
 
 impl Counts {
-    /// `None` unless all members have answered at least once.
     pub(in crate::drill) fn lowest(censuses: &[(Duration, Census)]) -> Option<Self> {
+        Self::combine(censuses, |counts| counts.into_iter().min())
+    }
+
+    /// What the service usually has at the end of these readings.
+    pub(in crate::drill) fn usual(censuses: &[(Duration, Census)]) -> Option<Self> {
+        Self::combine(censuses, median_of_last_three)
+    }
+
+    /// `None` unless all members have answered at least once.
+    fn combine(censuses: &[(Duration, Census)], choose: fn(Vec<u64>) -> Option<u64>) -> Option<Self> {
         let complete = censuses.iter().filter(|(_, census)| census.has_all_members());
         Some(Self {
-            watches: complete.map(|(_, census)| census.watches_without(&[])).min()?,
-            keys: censuses.iter().filter_map(|(_, census)| census.keys()).min(),
+            watches: choose(complete.map(|(_, census)| census.watches_without(&[])).collect())?,
+            keys: choose(censuses.iter().filter_map(|(_, census)| census.keys()).collect()),
         })
     }
+}
+
+/// A single reading can precede the service's start, or fall between two of its watches. Of two counts, this takes the
+/// higher one, because expecting too little could pass a broken service.
+fn median_of_last_three(counts: Vec<u64>) -> Option<u64> {
+    let mut last: Vec<_> = counts.into_iter().rev().take(3).collect();
+    last.sort_unstable();
+    last.get(last.len() / 2).copied()
 }
 
 /// Whether each lease has been renewed by its owner after `since`, or has ended.
@@ -180,4 +197,32 @@ fn shortage(series: &[(Duration, u64)], expected: u64, allowed: Duration) -> Opt
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reading(count: u64) -> (Duration, Census) {
+        let watches = [("etcd1".into(), Some(Watches { open: count, ..Watches::default() }))].into();
+        let leases = Some(vec![Lease { keys: count, ttl: MAX_TTL, age: Duration::ZERO }]);
+        (Duration::ZERO, Census { watches, leases })
+    }
+
+    #[test]
+    fn neither_the_start_nor_a_single_reading_sets_the_usual_counts() {
+        let cases: [(&str, &[u64], u64); 6] = [
+            ("a slow start", &[0, 0, 0, 1, 3, 3], 3),
+            ("one reading since the start", &[0, 3], 3),
+            ("more during the start", &[5, 5, 5, 5, 3, 3], 3),
+            ("a replacement", &[1, 1, 1, 0], 1),
+            ("a brief extra one", &[1, 1, 1, 2], 1),
+            ("none", &[0, 0, 0], 0),
+        ];
+        for (name, counts, expected) in cases {
+            let readings: Vec<_> = counts.iter().copied().map(reading).collect();
+            let usual = Counts::usual(&readings).unwrap();
+            assert_eq!((usual.watches, usual.keys), (expected, Some(expected)), "{name}");
+        }
+    }
 }

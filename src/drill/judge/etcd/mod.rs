@@ -72,6 +72,9 @@ pub(in crate::drill) struct BeforeFailure {
     /// The members that the service has left in earlier rounds, and does not use now.
     pub(in crate::drill) avoided: Vec<String>,
     pub(in crate::drill) counts: Counts,
+    /// In a start round, this refers to the service's old run.
+    #[serde(default)]
+    pub(in crate::drill) working_since: Duration,
     /// Whether etcd's counts include other clients.
     pub(in crate::drill) is_shared: bool,
     /// The watches that are known to belong to other clients.

@@ -115,6 +115,14 @@ fn a_round_does_not_pass_unless_the_requests_show_that_the_service_has_caught_up
         let reads = |events| with(writes(events), |etcd| etcd.seen.lacks_write = true);
         let grace = Grace { from: ms(11_000), until: Some(ms(15_000)), ..Grace::default() };
         let missed = "missed changes";
+        let opens_watch_at = |time| {
+            let case = with(reads(0..0), |etcd| {
+                etcd.before.counts.watches = 0;
+                etcd.before.working_since = ms(400);
+                etcd.before.has_watch_on_victim = false;
+            });
+            with_counters(case, |at, member| *member = Watches { started: (at > time).into(), ..Watches::default() })
+        };
         check(vec![
             ("waits for its write", writes(0..END).operation(9000, Some(12_100)), Passed, "recovered"),
             ("gives up", writes(0..END).operation(9000, Some(12_050)), Untested, missed),
@@ -124,7 +132,11 @@ fn a_round_does_not_pass_unless_the_requests_show_that_the_service_has_caught_up
             ("the same with a health page", reads(0..END).lines(2000..12_000), Untested, missed),
             ("a default round", with(reads(0..0), |etcd| etcd.is_selected_by_kinds = false), Skipped, missed),
             ("--allow-offline", reads(0..0).with(|case| case.limits.allows_offline = true), Skipped, missed),
-            ("no watch", with(reads(0..0), |etcd| etcd.before.counts.watches = 0), Passed, "recovered"),
+            ("no watch", opens_watch_at(END), Passed, "recovered"),
+            ("a watch between two readings", opens_watch_at(1200), Untested, missed),
+            ("a watch after the last reading", opens_watch_at(1900), Untested, missed),
+            ("a watch only during its start", opens_watch_at(200), Passed, "recovered"),
+            ("a watch only during its recovery", opens_watch_at(12_050), Passed, "recovered"),
             ("exits", exits(with(reads(0..0), |etcd| etcd.grace = Some(grace)), 11_500), Passed, "after a restart"),
         ]);
     }

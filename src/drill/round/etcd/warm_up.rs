@@ -167,6 +167,9 @@ impl Turn<'_, '_> {
     /// Finds the members in use, and chooses the victims.
     pub(super) fn survey(&mut self, working_since: Duration) -> Result<BeforeFailure, Stop> {
         let etcd = self.state.etcd;
+        if self.plan.complication().is_some() {
+            self.wait_for_census_after(working_since)?;
+        }
         let mut roles = self.wait_for_members_in_use(working_since)?;
         let mut unused = etcd.names();
         unused.retain(|member| !roles.members_in_use.contains(member));
@@ -204,11 +207,18 @@ impl Turn<'_, '_> {
             unused: etcd.endpoints_of(&unused),
             avoided: self.state.left.keys().filter(|member| unused.contains(member)).cloned().collect(),
             counts,
+            working_since,
             is_shared: !etcd.is_private(),
             foreign_watches: self.state.owners.total_foreign(),
             has_watch_on_victim: affected.iter().any(|member| with_watch.contains(member)),
             roles,
         })
+    }
+
+    /// The judge compares later readings with this one, to see whether the service opens watches while it works.
+    fn wait_for_census_after(&mut self, since: Duration) -> Result<()> {
+        let census = self.state.census;
+        self.execution.wait(|log, _| census.since(log.start).last().is_some_and(|(at, _)| *at > since))
     }
 
     /// Prefers the leader, which saves a transfer of the leadership.
@@ -249,8 +259,8 @@ impl Turn<'_, '_> {
         let census = self.state.census;
         if self.state.etcd.is_private() && self.state.counts.is_none() {
             let deadline = self.execution.client.now() + self.execution.drill.limits.timeout;
-            self.execution.wait(|_, now| census.lowest(BASELINE).is_some() || now > deadline)?;
-            self.state.counts = census.lowest(BASELINE);
+            self.execution.wait(|_, now| census.usual(BASELINE).is_some() || now > deadline)?;
+            self.state.counts = census.usual(BASELINE);
             let first = self.state.counts.ok_or(Outcome::Unhealthy("cannot read the members' metrics".into()))?;
             if first.keys.is_none() {
                 self.execution

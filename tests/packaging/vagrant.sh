@@ -1,17 +1,19 @@
 #!/usr/bin/env bash
 # The step of scripts/vagrant-provision that installs playdead. A small C program stands in for playdead, and each
 # broken build is an edited copy, so the errors come from the real kernel and dynamic loader.
+# The tests that build a package need dpkg-deb, which the quick tier must not.
 
 mkdir -p /run/vagrant/{scripts,mocks,target/release,target/debian}
 cd /run/vagrant || exit
 cp "$REPOSITORY/scripts/vagrant-install" scripts
 gcc -x c -o working - <<<'int puts(const char *); int main(void) { puts("playdead 1.2.3"); }'
-architecture=$(dpkg --print-architecture)
+architecture=amd64
 
 mount -t tmpfs tmpfs /usr/local
 install -D working /usr/local/bin/playdead
 printf '#!/bin/sh\necho "$@" >>apt-calls\nexit 100\n' >mocks/apt-get
-chmod +x mocks/apt-get
+printf '#!/bin/sh\necho %s\n' "$architecture" >mocks/dpkg
+chmod +x mocks/*
 ln -s /bin/false mocks/cargo
 export PATH=$PWD/mocks:/usr/bin LC_ALL=C
 hash -r
@@ -51,6 +53,7 @@ test_a_working_binary_is_installed() {
   cmp newer /usr/local/bin/playdead
 }
 
+# tier: slow
 test_a_build_for_another_architecture_is_refused() {
   cp working broken
   # Sets the ELF machine to VAX, which no emulator registers with binfmt_misc.
@@ -58,16 +61,19 @@ test_a_build_for_another_architecture_is_refused() {
   refuses_binary_and_package broken 'Exec format error'
 }
 
+# tier: slow
 test_a_build_for_a_newer_glibc_is_refused() {
   sed 's/GLIBC_2/GLIBC_9/g' working >broken
   refuses_binary_and_package broken GLIBC_9
 }
 
+# tier: slow
 test_a_build_with_a_missing_library_is_refused() {
   sed 's/libc\.so/libQ.so/g' working >broken
   refuses_binary_and_package broken libQ.so
 }
 
+# tier: slow
 test_only_a_package_for_this_architecture_reaches_apt() {
   refuses 'found no package'
 

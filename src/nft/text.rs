@@ -15,12 +15,6 @@ use crate::fault::joined;
 
 impl Display for Ruleset {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        // nft 1.0.9 cannot load the `saddr set` statements because it considers the raw bytes the wrong type.
-        // nft 1.0.6 can load them, and injecting the fault is unaffected.
-        let rules = self.tables.iter().flat_map(|table| &table.chains).flat_map(|chain| &chain.rules);
-        if rules.flat_map(|rule| &rule.0).any(|stmt| matches!(stmt, Stmt::Copy(_, Key::Raw(..)))) {
-            writeln!(f, "# nft 1.0.9 does not load `saddr set` (type error); nft 1.0.6 does. Injection still works.")?;
-        }
         // nft 1.0.6 adds a 16-bit byte swap for this one-byte field, which the kernel rejects.
         let mut sets = self.tables.iter().flat_map(|table| &table.sets);
         if sets.any(|set| set.interval && set.key.contains(&Key::L4proto)) {

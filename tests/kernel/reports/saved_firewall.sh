@@ -28,6 +28,20 @@ round_trip() {
   ends 0 playdead --netns "$1" heal --all
 }
 
+# print_sender_of_refusal ADDRESS: the kernel drops an ICMP error with a wrong checksum.
+print_sender_of_refusal() {
+  ip netns exec n1 python3 -Ic '
+import select, socket, sys
+family, level, recverr, address = (socket.AF_INET, socket.SOL_IP, 11, slice(20, 24))
+if ":" in sys.argv[1]: family, level, recverr, address = (socket.AF_INET6, socket.IPPROTO_IPV6, 25, slice(24, 40))
+client = socket.socket(family, socket.SOCK_DGRAM)
+client.setsockopt(level, recverr, 1)
+client.sendto(b"x", (sys.argv[1], 7000))
+assert select.select([client], [], [], 60)[0]
+[(_, _, error)] = client.recvmsg(9, 256, socket.MSG_ERRQUEUE)[1]
+print(socket.inet_ntop(family, error[address]))' "$1"
+}
+
 test_a_restored_firewall_has_its_own_table_and_a_fault_that_works_and_heals() {
   serve
   ip netns exec n1 nft add table inet firewall
@@ -36,6 +50,7 @@ test_a_restored_firewall_has_its_own_table_and_a_fault_that_works_and_heals() {
   ip netns exec n1 nft flush ruleset
   ip netns exec n1 nft -f saved.nft
   ends 7 ip netns exec n1 curl -m 60 10.0.0.2:7000
+  for peer in 10.0.0.2 fd00::2; do [ "$(print_sender_of_refusal $peer)" = $peer ]; done
   ends 0 playdead --netns n1 heal db
   [ "$(ip netns exec n1 nft list tables)" = 'table inet firewall' ]
 }
@@ -49,6 +64,7 @@ test_every_kind_loads_with_and_without_a_lease() {
   for kind in dead-host 'lossy --percent 50 --per-connection' unreachable rebooted; do
     round_trip n1 $kind 10.0.0.2 fd00::2 --for 1h
   done
+  round_trip n1 dead-host 10.0.0.0/24 fd00::/64 --except 10.0.0.3,fd00::3 --with 10.0.0.1,fd00::1
   ends 0 playdead --netns n1 slow 10.0.0.2 fd00::2 --delay 1ms --privileged -- save_and_load n1
   ends 0 playdead --netns n1 slow "${PORTS[@]}" --delay 1ms --for 1h --privileged -- save_and_load n1
 }

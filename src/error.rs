@@ -24,21 +24,30 @@ pub struct Missing {
 struct Clause {
     text: String,
     is_sudo_remedy: bool,
+    /// Another process gets such a remedy only as text.
+    #[serde(skip)]
+    is_root_remedy: bool,
 }
 
 impl Missing {
     pub(crate) fn new(problem: impl Into<String>) -> Self {
-        Self { clauses: vec![Clause { text: problem.into(), is_sudo_remedy: false }] }
+        Self { clauses: vec![Clause { text: problem.into(), is_sudo_remedy: false, is_root_remedy: false }] }
     }
 
-    /// Adds the remedy "use sudo".
+    /// Adds the remedy "use sudo", for a user who is known not to be root. Otherwise, use `linux::process::remedy`.
     pub(crate) fn use_sudo(self) -> Self {
         self.use_sudo_with("")
     }
 
     /// Adds the remedy "use sudo", followed directly by `suffix`, such as an alternative.
     pub(crate) fn use_sudo_with(mut self, suffix: &str) -> Self {
-        self.clauses.push(Clause { text: format!("use sudo{suffix}"), is_sudo_remedy: true });
+        self.clauses.push(Clause { text: format!("use sudo{suffix}"), is_sudo_remedy: true, is_root_remedy: false });
+        self
+    }
+
+    /// Adds a remedy for a process that is already root.
+    pub(crate) fn advise_root(mut self, remedy: String) -> Self {
+        self.clauses.push(Clause { text: remedy, is_sudo_remedy: false, is_root_remedy: true });
         self
     }
 
@@ -58,7 +67,8 @@ impl Missing {
 
     /// Of several identical remedies, only the last one remains.
     fn append(&mut self, other: Self) {
-        self.clauses.retain(|clause| !(clause.is_sudo_remedy && other.clauses.contains(clause)));
+        let is_remedy = |clause: &Clause| clause.is_sudo_remedy || clause.is_root_remedy;
+        self.clauses.retain(|clause| !(is_remedy(clause) && other.clauses.contains(clause)));
         self.clauses.extend(other.clauses);
     }
 }
@@ -168,6 +178,12 @@ pub fn all_of(mut failed: Vec<Error>) -> Result<()> {
 pub(crate) fn needs_sudo(error: &Error) -> bool {
     let missing = error.root_cause().downcast_ref::<Missing>();
     missing.is_some_and(|missing| missing.clauses.iter().any(|clause| clause.is_sudo_remedy))
+}
+
+/// Whether the error already tells root how to get the missing privileges.
+pub(crate) fn has_root_remedy(error: &Error) -> bool {
+    let missing = error.root_cause().downcast_ref::<Missing>();
+    missing.is_some_and(|missing| missing.clauses.iter().any(|clause| clause.is_root_remedy))
 }
 
 /// Returns the last non-blank line, which is where a program usually reports why it failed. Empty if there is none.
@@ -286,6 +302,14 @@ mod tests {
         assert_eq!(exit_code(&error), 4);
         assert!(needs_sudo(&error));
         assert_eq!(Missing::from(&error).problem(), "in a: denied; in b: denied");
+    }
+
+    #[test]
+    fn combined_permission_errors_advise_root_once_and_without_sudo() {
+        let denied = |problem| Error::new(Missing::new(problem).advise_root("add the capability".into()));
+        let error = all_of(vec![denied("a"), denied("b")]).unwrap_err();
+        assert_eq!(error.to_string(), "a; b; add the capability");
+        assert!(has_root_remedy(&error) && !needs_sudo(&error));
     }
 
     #[test]

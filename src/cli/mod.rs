@@ -19,7 +19,7 @@ use self::args::parse::{has_empty_command, parse, separator_advice, wrong_usage}
 use self::args::{Cli, LabArgs, LabVerb, Verb};
 use self::commands::{doctor, drill, enter, explain, generate, heal, inject, lab, probe, quorum, renew, run, status};
 use self::selection::Selection;
-use crate::error::{Usage, exit_code, needs_sudo};
+use crate::error::{Usage, exit_code, has_root_remedy, needs_sudo};
 use crate::linux::process::signals::{CTRL_C_CODE, repeat_ctrl_c};
 use crate::ops::NodeFailures;
 use crate::{session_server, strict};
@@ -50,7 +50,11 @@ fn report(error: &Error, is_lab_exec: bool) -> ExitCode {
     let needs_sudo = failures.map_or_else(|| needs_sudo(error), |failures| failures.needs_sudo);
 
     let message = format!("{error:#}");
-    let advice = if code == 4 { privileges::advice(needs_sudo, is_lab_exec) } else { separator_advice(&message) };
+    let advice = match code {
+        4 if has_root_remedy(error) => String::new(),
+        4 => privileges::advice(needs_sudo, is_lab_exec),
+        _ => separator_advice(&message),
+    };
     out::error(&format!("{message}{advice}"));
     code.into()
 }

@@ -12,6 +12,7 @@ use super::resolve::{Cluster, OtherNames};
 use super::source::lab_nodes;
 use crate::fault::joined;
 use crate::lab::{self, Made};
+use crate::linux::process::remedy;
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -42,7 +43,8 @@ pub(crate) fn wait_for_lab_with(lab: &str, access: &Access, made: &Made, cancell
         || check_with(lab, access, (start.elapsed() / 4).clamp(Duration::from_millis(200), Duration::from_secs(2)));
     let is_done = |snapshot: &Snapshot| snapshot.is_healthy() || cancelled.load(Ordering::Relaxed);
     let snapshot = poll_health(START_TIMEOUT, check, |snapshot| is_done(snapshot) || made.check_members().is_err())?;
-    let advice = || format!("lab {lab:?} was created but is not healthy (run `sudo playdead lab down --lab {lab}`)");
+    let playdead = remedy::playdead_command();
+    let advice = || format!("lab {lab:?} was created but is not healthy (run `{playdead} lab down --lab {lab}`)");
     made.check_members().with_context(advice)?;
     if is_done(&snapshot) {
         return Ok(made.start.elapsed());

@@ -13,6 +13,7 @@ use super::layout::{Layout, Role, Segment};
 use super::nodes::{self, Node};
 use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::{NAMES, NetNs};
+use crate::linux::process::remedy;
 use crate::linux::sysctl;
 
 /// The name of the bridge in the switch's namespace; its ports are named after the nodes behind them.
@@ -46,7 +47,8 @@ pub(super) fn claim(layout: &Layout) -> Result<()> {
         refuse_what_is_there(layout, role)?;
     }
     let etc = nodes::etc(&layout.name, Role::Switch);
-    fs::create_dir_all(&etc).with_context(|| format!("cannot create {} (use sudo)", etc.display()))?;
+    let hint = if remedy::can_sudo_help() { " (use sudo)" } else { "" };
+    fs::create_dir_all(&etc).with_context(|| format!("cannot create {}{hint}", etc.display()))?;
     let hosts = File::options()
         .append(true)
         .create(true)
@@ -65,8 +67,9 @@ fn refuse_what_is_there(layout: &Layout, role: Role) -> Result<()> {
     let named = Path::new(NAMES).join(&netns).exists();
     ensure!(
         !nodes::is_ours(lab, role),
-        "lab {lab:?} already exists ({netns}{}); remove it with `sudo playdead lab down --lab {lab}`",
-        if named { "" } else { ", leftover files" }
+        "lab {lab:?} already exists ({netns}{}); remove it with `{} lab down --lab {lab}`",
+        if named { "" } else { ", leftover files" },
+        remedy::playdead_command()
     );
     ensure!(!named, "network namespace {netns} exists and was not created by playdead; use a different --lab NAME");
     let etc = nodes::etc(lab, role);

@@ -8,6 +8,7 @@ use anyhow::{Result, anyhow, bail};
 
 use super::layout::{self, DEFAULT_NAME, Layout, MOST_MEMBERS, PRIVATE_PREFIX, Role};
 use crate::linux::netns::{ETC, NetNs};
+use crate::linux::process::remedy;
 
 /// Contains a directory `LAB/NODE` for each etcd node, with `data`, `command` and `log`.
 const FILES: &str = "/var/lib/playdead";
@@ -97,15 +98,16 @@ pub fn nodes(lab: &str) -> Vec<Node> {
 /// Fails if there is no such lab, or if the choice is ambiguous.
 pub fn choose(lab: Option<&str>) -> Result<String> {
     let all = labs();
+    let playdead = remedy::playdead_command();
     match lab {
         Some(name) if all.iter().any(|lab| lab == name) => Ok(name.to_owned()),
         Some(name) => {
             layout::check_name(name)?;
-            bail!("no lab named {name:?}; create it with `sudo playdead lab up --lab {name}`")
+            bail!("no lab named {name:?}; create it with `{playdead} lab up --lab {name}`")
         }
         None => unnamed(&all)?.map(str::to_owned).ok_or_else(|| {
             anyhow!(
-                "no lab is running; run `sudo playdead lab up`, or pass --nodes FILE with lines such as \
+                "no lab is running; run `{playdead} lab up`, or pass --nodes FILE with lines such as \
                  `nodes.a.netns = \"NAME\"`, `nodes.b.container = \"NAME\"` or `nodes.c.via = \"ssh HOST\"`"
             )
         }),

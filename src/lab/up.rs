@@ -4,13 +4,15 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use anyhow::{Error, Result, anyhow};
+use anyhow::{Error, Result, anyhow, ensure};
 
 use super::etcd::EtcdBinary;
 use super::layout::Layout;
 use super::nodes::Node;
 use super::process::Process;
 use super::{build, down, etcd};
+use crate::linux::process::remedy;
+use crate::linux::process::rights::{Capability, Rights};
 
 /// The options for a new lab.
 #[derive(Debug)]
@@ -55,6 +57,8 @@ type MemberFlags<'a> = &'a dyn Fn(&Node) -> Vec<String>;
 pub(crate) fn up_with_flags(options: &Options, member_flags: MemberFlags, cancelled: &AtomicBool) -> Result<Made> {
     let path = etcd::find(options.etcd.as_deref())?;
     let binary = etcd::inspect(path, &options.etcd_flags)?;
+    let has_net_admin = Rights::read()?.has(Capability::NetAdmin);
+    ensure!(has_net_admin, "a lab needs CAP_NET_ADMIN to create its links; {}", remedy::text(Capability::NetAdmin));
     build::claim(&options.layout)?;
     make(options, member_flags, binary, cancelled).map_err(|error| undo(&options.layout, &error, false))
 }
@@ -94,7 +98,8 @@ fn undo(layout: &Layout, error: &Error, purge: bool) -> Error {
     match down::down(lab, purge) {
         Ok(_) => anyhow!("cannot create lab {lab:?} (rolled back): {error:#}"),
         Err(left) => {
-            anyhow!("cannot create lab {lab:?}: {error:#}; {left:#}; run `sudo playdead lab down --lab {lab}`")
+            let playdead = remedy::playdead_command();
+            anyhow!("cannot create lab {lab:?}: {error:#}; {left:#}; run `{playdead} lab down --lab {lab}`")
         }
     }
 }

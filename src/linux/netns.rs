@@ -17,6 +17,8 @@ use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
 use serde::{Deserialize, Serialize};
 
 use super::file;
+use super::process::remedy;
+use super::process::rights::Capability;
 use super::thread::on_own_thread;
 use crate::error::{Missing, NotRunning};
 use crate::id::{NetnsId, ProcessId};
@@ -279,7 +281,7 @@ impl NetNs {
 
     fn enter(&self) -> Result<()> {
         setns(&self.file, CloneFlags::CLONE_NEWNET).map_err(|errno| match errno {
-            Errno::EPERM => needs_privileges("entering another network namespace needs CAP_SYS_ADMIN"),
+            Errno::EPERM => needs_capability("entering another network namespace", Capability::SysAdmin),
             errno => anyhow::Error::new(errno).context("cannot enter the network namespace"),
         })
     }
@@ -291,7 +293,9 @@ impl NetNs {
         share_names()?;
         File::create_new(&path).with_context(|| format!("cannot create network namespace {name:?}"))?;
         let made = on_own_thread("netns", || {
-            unshare(CloneFlags::CLONE_NEWNET).context("cannot create a network namespace (use sudo)")?;
+            unshare(CloneFlags::CLONE_NEWNET).with_context(|| {
+                format!("cannot create a network namespace ({})", remedy::text(Capability::SysAdmin))
+            })?;
             let none: Option<&Path> = None;
             mount(Some(CURRENT), &path, none, MsFlags::MS_BIND, none)
                 .with_context(|| format!("cannot mount the network namespace at {}", path.display()))
@@ -385,7 +389,7 @@ fn share_names() -> Result<()> {
     if share().is_ok() {
         return Ok(());
     }
-    let cannot = || format!("cannot make {NAMES} a shared mount (use sudo)");
+    let cannot = || format!("cannot make {NAMES} a shared mount ({})", remedy::text(Capability::SysAdmin));
     let directory = File::open(NAMES).with_context(cannot)?;
     let _locked = Flock::lock(directory, FlockArg::LockExclusive).map_err(|(_, errno)| errno).with_context(cannot)?;
     share()
@@ -398,13 +402,14 @@ fn has_proc() -> bool {
     Path::new("/proc/version").exists()
 }
 
-fn needs_privileges(problem: &str) -> anyhow::Error {
-    Missing::new(problem).use_sudo_with(" (or `podman unshare` for a rootless container)").into()
+fn needs_capability(action: &str, capability: Capability) -> anyhow::Error {
+    let problem = format!("{action} needs CAP_{}", capability.name());
+    remedy::denied_with(problem, capability, " (or `podman unshare` for a rootless container)").into()
 }
 
 fn cannot_open(path: &Path, error: std::io::Error) -> anyhow::Error {
     if error.kind() == std::io::ErrorKind::PermissionDenied {
-        return needs_privileges(&format!("opening network namespace {} needs CAP_SYS_PTRACE", path.display()));
+        return needs_capability(&format!("opening network namespace {}", path.display()), Capability::SysPtrace);
     }
     if path.starts_with("/proc") && !has_proc() {
         return Missing::new(format!("cannot open the network namespace {}: /proc is not mounted", path.display()))

@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Result, bail};
 
 use super::netns::NetNs;
+use super::process::remedy;
 
 /// Sets `net.*` settings in the namespace; keys are paths below `/proc/sys/net`, as in `ipv4/ip_forward`.
 /// What `/proc/sys/net` shows depends on the thread that opens it.
@@ -15,7 +16,9 @@ use super::netns::NetNs;
 pub fn set(ns: &NetNs, settings: &[(&str, &str)]) -> Result<()> {
     ns.run(|| {
         for (key, value) in settings {
-            fs::write(path(key), value).with_context(|| format!("cannot set net/{key} to {value}"))?;
+            if let Err(error) = fs::write(path(key), value) {
+                bail!("cannot set net/{key} to {value}: {error}{}", remedy::if_read_only(&error));
+            }
         }
         Ok(())
     })?

@@ -24,6 +24,7 @@ use crate::error::{Missing, Usage, is_of, last_line};
 use crate::fault::joined;
 use crate::linux::container::EngineEnvironment;
 use crate::linux::process::privilege::has_no_new_privs;
+use crate::linux::process::remedy;
 use crate::linux::process::rights::{Capability, Rights};
 use crate::linux::process::signals::{WAKE, signal_own_process};
 use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool};
@@ -138,7 +139,8 @@ pub(crate) fn is_needed() -> Result<bool> {
 /// For a `feature` that a root session cannot provide.
 pub(crate) fn require_privileges(feature: &str) -> Result<()> {
     let has_privileges = Rights::read()?.has(Capability::NetAdmin);
-    ensure!(has_privileges, Missing::new(format!("{feature} needs root or CAP_NET_ADMIN")).use_sudo());
+    let needed = remedy::requirement(Capability::NetAdmin);
+    ensure!(has_privileges, remedy::denied(format!("{feature} needs {needed}"), Capability::NetAdmin));
     Ok(())
 }
 

@@ -12,6 +12,7 @@ use crate::fault::Note;
 use crate::inject::{self, ActiveFault, FaultContext, FaultHandle, LocalBackend, NetnsTarget};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::netns::NetNs;
+use crate::linux::process::remedy;
 use crate::linux::timer::{self, Timer};
 use crate::ops;
 use crate::session::REPLY_TIMEOUT;
@@ -23,7 +24,7 @@ const SCHEDULE_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) fn hello(ns: &NetNs) -> Result<Hello> {
     let explain = |error: Error| {
         let text = "writing nftables rules needs root or CAP_NET_ADMIN";
-        if is_of::<Missing>(&error) { Missing::new(text).into() } else { error }
+        if is_of::<Missing>(&error) && remedy::can_sudo_help() { Missing::new(text).into() } else { error }
     };
     let faults = Nft::open(ns).and_then(|nft| inject::read(&nft)).map_err(explain)?;
     let shares = faults.into_iter().filter(ActiveFault::is_share);

@@ -14,6 +14,7 @@ use crate::inject::netns::processes::{self, Processes};
 use crate::inject::netns::{kernel, target::NetnsTarget};
 use crate::inject::scope::MovedServers;
 use crate::linux::netlink::sockets::{Ends, Protocol};
+use crate::linux::process::remedy;
 use crate::linux::snapshot::Snapshot;
 
 /// Finds the processes of the nodes. Changes nothing.
@@ -56,7 +57,8 @@ pub(super) fn separate(plan: &mut FaultPlan, dry_run: bool) -> Result<()> {
     for member in plan.fault.members.iter_mut().filter(|member| member.is_moved) {
         let moved = MovedServers::move_to_own_cgroups(&member.pids, dry_run).map_err(|error| {
             let reason = format!("its process cannot get its own cgroup: {error:#}");
-            refusal(&member.name, &format!("{reason}; use sudo, or start it with `systemd-run --scope`"))
+            let sudo = if remedy::can_sudo_help() { "use sudo, or " } else { "" };
+            refusal(&member.name, &format!("{reason}; {sudo}start it with `systemd-run --scope`"))
         })?;
         member.cgroups = moved.sockets_in_rules().cgroups;
         member.pids = moved.with_forked(&member.pids)?;

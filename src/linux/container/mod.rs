@@ -31,6 +31,7 @@ use super::netns::NetNs;
 use crate::id::ProcessId;
 
 use super::process::privilege::{Privilege, sudo_user};
+use super::process::remedy;
 use super::process::tool::ToolError;
 use super::thread::lock;
 use crate::error::{Missing, NotRunning, last_line};
@@ -255,7 +256,7 @@ fn no_engine(what: &str, has_engine: bool, reasons: &str) -> Result<()> {
             "cannot look up {what}: a session queries the engine as user {}; give that user access ({reasons})",
             user.name
         ))),
-        None if sudo_user()?.is_some() => bail!(Missing::new(format!("cannot look up {what} ({reasons})"))),
+        None if !remedy::can_sudo_help() => bail!(Missing::new(format!("cannot look up {what} ({reasons})"))),
         _ => bail!(Missing::new(format!("cannot look up {what}")).use_sudo_with(&format!(" ({reasons})"))),
     }
 }

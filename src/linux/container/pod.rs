@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, anyhow, bail};
 use serde::Deserialize;
 
-use crate::error::{Missing, NotRunning, Usage};
+use crate::error::{NotRunning, Usage};
 use crate::id::{NetnsId, ProcessId};
 use crate::linux::netns::NetNs;
+use crate::linux::process::remedy;
+use crate::linux::process::rights::Capability;
 
 /// The host's root directory, even if playdead runs in a pod with `hostPID`.
 const MACHINE: &str = "/proc/1/root";
@@ -125,7 +127,8 @@ fn pid_files() -> Result<Vec<PathBuf>> {
             Ok(containers) => containers,
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                bail!(Missing::new(format!("cannot list pods in {directory}")).use_sudo_with(" or a privileged pod"))
+                let problem = format!("cannot list pods in {directory}");
+                bail!(remedy::denied_with(problem, Capability::SysPtrace, " or a privileged pod"))
             }
             Err(error) => return Err(error).context(directory),
         };

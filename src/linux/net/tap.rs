@@ -24,6 +24,8 @@ use socket2::{Domain, Socket, Type};
 use crate::error::Missing;
 use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::NetNs;
+use crate::linux::process::remedy;
+use crate::linux::process::rights::Capability;
 use crate::linux::{is_out_of_resources, reason, set_receive_buffer, set_send_buffer, thread};
 
 /// The length of `struct virtio_net_hdr`.
@@ -139,7 +141,8 @@ impl AsFd for Tap {
 fn create(prefix: &str, offloads: bool) -> Result<(File, String)> {
     let device = File::options().read(true).write(true).open(TUN_PATH).map_err(|error| {
         if error.raw_os_error() == Some(libc::EACCES) {
-            return Missing::new(format!("cannot open {TUN_PATH}: {}", reason(&error))).use_sudo().into();
+            return remedy::denied(format!("cannot open {TUN_PATH}: {}", reason(&error)), Capability::DacOverride)
+                .into();
         }
         let advice = "load the tun module, or start the container with --device /dev/net/tun";
         missing(error, |reason| format!("cannot open {TUN_PATH}: {reason}; {advice}"))

@@ -15,7 +15,8 @@ use super::table_cache::TableCache;
 use super::{DATAGRAM, Message, NetlinkSocket, status};
 use crate::error::Missing;
 use crate::linux::netns::NetNs;
-use crate::linux::process::netfilter_socket;
+use crate::linux::process::rights::Capability;
+use crate::linux::process::{netfilter_socket, remedy};
 use crate::linux::thread::lock;
 use crate::nft::encode::netlink::u32_at;
 use crate::nft::encode::{Finalized, Sent, parse_generation, request_generation};
@@ -102,8 +103,9 @@ impl Refused {
         let wants = |part: &str| self.what.contains(part);
         let module = match self.errno {
             Errno::EPERM => {
-                return Missing::new(format!("{refusal}; changing nftables rules needs CAP_NET_ADMIN"))
-                    .use_sudo_with(", or `unshare -rn` and `ip link set lo up` for a private network");
+                let problem = format!("{refusal}; changing nftables rules needs CAP_NET_ADMIN");
+                let alternative = ", or `unshare -rn` and `ip link set lo up` for a private network";
+                return remedy::denied_with(problem, Capability::NetAdmin, alternative);
             }
             Errno::ENOENT | Errno::EOPNOTSUPP | Errno::EAFNOSUPPORT => match () {
                 () if wants("reject") => "the nft_reject module for this table's family",
@@ -265,7 +267,9 @@ impl Nft {
             Err(Errno::ETIMEDOUT) => {
                 bail!("timed out reading the nftables ruleset: it is too large or keeps changing")
             }
-            Err(Errno::EPERM) => Err(Missing::new("reading nftables rules needs CAP_NET_ADMIN").use_sudo().into()),
+            Err(Errno::EPERM) => {
+                bail!(remedy::denied("reading nftables rules needs CAP_NET_ADMIN", Capability::NetAdmin))
+            }
             Err(errno) => Err(errno).context("cannot read the nftables ruleset"),
         }
     }

@@ -1,11 +1,13 @@
 //! Reads processes from `/proc`. A process that has exited or may not be inspected gives empty results.
 
+pub mod autogroup;
 pub(crate) mod caller;
 pub mod cgroup;
 pub mod child;
 pub(crate) mod output;
 pub mod privilege;
 pub(crate) mod pty;
+pub(crate) mod remedy;
 pub mod rights;
 pub(crate) mod settings;
 pub(crate) mod signals;

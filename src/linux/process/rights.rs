@@ -12,16 +12,36 @@ use crate::linux::netns::NetNs;
 /// A capability, numbered as in `linux/capability.h`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Capability {
+    /// Ignore the permissions of files.
+    DacOverride = 1,
     /// Change rules, links and addresses.
     NetAdmin = 12,
+    /// Open raw and packet sockets.
+    NetRaw = 13,
+    /// Open the namespaces and files of other users' processes.
+    SysPtrace = 19,
     /// Enter namespaces, and mount.
     SysAdmin = 21,
+}
+
+impl Capability {
+    /// The name without `CAP_`, as container engines take it.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::DacOverride => "DAC_OVERRIDE",
+            Self::NetAdmin => "NET_ADMIN",
+            Self::NetRaw => "NET_RAW",
+            Self::SysPtrace => "SYS_PTRACE",
+            Self::SysAdmin => "SYS_ADMIN",
+        }
+    }
 }
 
 /// The privileges of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rights {
     effective: u64,
+    bounding: u64,
     /// The effective user id.
     pub user: u32,
     /// Whether it is in the initial user namespace. In any other, capabilities apply only to the namespaces that this
@@ -39,6 +59,7 @@ impl Rights {
         let map = fs::read_to_string("/proc/thread-self/uid_map").unwrap_or_default();
         Ok(Self {
             effective: mask(&status, "CapEff:"),
+            bounding: mask(&status, "CapBnd:"),
             user: geteuid().as_raw(),
             first_user_namespace: maps_everybody(&map),
         })
@@ -47,6 +68,11 @@ impl Rights {
     /// Whether the process has the capability in its own user namespace.
     pub fn has(self, capability: Capability) -> bool {
         self.effective & (1 << capability as u32) != 0
+    }
+
+    /// Whether the capability is in the bounding set, which limits what the process and its descendants can gain.
+    pub(crate) fn may_gain(self, capability: Capability) -> bool {
+        self.bounding & (1 << capability as u32) != 0
     }
 }
 

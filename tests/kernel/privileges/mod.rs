@@ -2,4 +2,4 @@
 
 mod rootless;
 
-testkit::shell_modules!(inside, through_sudo, without_prefix);
+testkit::shell_modules!(inside, root, through_sudo, without_prefix);

@@ -18,12 +18,13 @@ use crate::cli::selection::Selection;
 use crate::cli::{child, out, privileges};
 use crate::cluster::{Cluster, TlsFiles};
 use crate::drill::{self, DRILL_NAME, Drill, DrillKind, Etcd, EtcdOptions, RequestNamespace, Setup};
-use crate::error::{Missing, Usage};
+use crate::error::Usage;
 use crate::fault::ProgramScope;
 use crate::id::ProcessId;
 use crate::inject::NetnsSelector;
 use crate::lab;
 use crate::linux::process::privilege::Privilege;
+use crate::linux::process::remedy;
 use crate::linux::process::rights::{Capability, Rights};
 use crate::linux::thread::at_once;
 use crate::ops::{Credentials, Executor, TargetSelector, Targets};
@@ -66,10 +67,10 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
     let has_own_user = args.privileged || args.user.is_some();
     let needs_root = has_own_user || !matches!(source, Source::Url(_)) || !drill.selectors.is_empty();
     if needs_root && !Rights::read()?.has(Capability::SysAdmin) {
-        bail!(
-            Missing::new("--etcd needs root for a private lab, a nodes file, a target, --user or --privileged")
-                .use_sudo()
-        );
+        let needed = remedy::requirement(Capability::SysAdmin);
+        let problem =
+            format!("--etcd needs {needed} for a private lab, a nodes file, a target, --user or --privileged");
+        bail!(remedy::denied(problem, Capability::SysAdmin));
     }
 
     // A signal must not end this process before it has removed the lab.

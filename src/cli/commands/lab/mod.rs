@@ -18,6 +18,7 @@ use crate::cli::out;
 use crate::cluster;
 use crate::error::{Missing, NOT_EXECUTABLE, NOT_FOUND};
 use crate::lab::{self, DEFAULT_NAME, Layout, Node, Options};
+use crate::linux::process::remedy;
 use crate::linux::process::rights::{Capability, Rights};
 use crate::linux::thread::at_once;
 
@@ -27,7 +28,12 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(900);
 pub(in crate::cli) fn run(args: &LabArgs, json: bool) -> Result<ExitCode> {
     // Without `CAP_SYS_ADMIN`, every node would appear dead.
     if !Rights::read()?.has(Capability::SysAdmin) {
-        return Err(Missing::new("lab needs CAP_SYS_ADMIN to enter network namespaces").use_sudo().into());
+        let problem = "lab needs CAP_SYS_ADMIN to enter network namespaces";
+        // Under an outer playdead, `privileges::advice` has a better remedy for `lab exec` than --privileged.
+        if matches!(args.verb, LabVerb::Exec { .. }) && remedy::is_dropped(Capability::SysAdmin) {
+            bail!(Missing::new(problem));
+        }
+        bail!(remedy::denied(problem, Capability::SysAdmin));
     }
     let lab = args.lab.as_deref();
     match &args.verb {

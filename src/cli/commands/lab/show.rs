@@ -10,6 +10,7 @@ use crate::cluster::{Live, Snapshot, View};
 use crate::fault::joined;
 use crate::id::ProcessId;
 use crate::lab::{self, EtcdBinary, EtcdStatus, Node, NodeStatus, Removed};
+use crate::linux::process::remedy;
 use crate::render::{FORMAT, Rendered, table};
 
 /// The current state of a lab.
@@ -88,7 +89,7 @@ pub(super) fn done(done: &str, nodes: &[(&Node, Option<ProcessId>)]) -> Rendered
 pub(super) fn status(all: &[Status]) -> Rendered {
     let texts: Vec<_> = all.iter().map(one_status_text).collect();
     let text = if texts.is_empty() {
-        "no lab is running; create one with `sudo playdead lab up`\n".to_owned()
+        format!("no lab is running; create one with `{} lab up`\n", remedy::playdead_command())
     } else {
         texts.join("\n")
     };

@@ -21,6 +21,8 @@ use super::segment;
 use super::segment::Segment;
 use crate::linux::net::veth::Hops;
 use crate::linux::netlink::close::close_in_background;
+use crate::linux::process::remedy;
+use crate::linux::process::rights::Capability;
 use crate::linux::set_receive_buffer;
 use crate::nft::{FORGED_MARK, FORGED_TAG};
 
@@ -37,15 +39,18 @@ pub(super) struct Wire<'a> {
     hops: &'a Hops,
 }
 
+/// The remedy is for `CAP_NET_RAW`, because the fault's rules have already needed `CAP_NET_ADMIN`.
+fn cannot(action: &str) -> String {
+    format!("cannot {action} (needs CAP_NET_RAW and CAP_NET_ADMIN; {})", remedy::text(Capability::NetRaw))
+}
+
 impl<'a> Wire<'a> {
     /// Opens the sockets in the calling thread's namespace. The capture is open before anything is sent.
     pub(super) fn open(endings: &[Ending], hops: &'a Hops) -> Result<Self> {
         let any = |v4: bool| endings.iter().any(|ending| ending.client.ip().to_canonical().is_ipv4() == v4);
-        let raw =
-            |domain| raw(domain).context("cannot open a raw socket (needs CAP_NET_RAW and CAP_NET_ADMIN; use sudo)");
+        let raw = |domain| raw(domain).with_context(|| cannot("open a raw socket"));
         Ok(Self {
-            capture: capture(endings)
-                .context("cannot capture packets (needs CAP_NET_RAW and CAP_NET_ADMIN; use sudo)")?,
+            capture: capture(endings).with_context(|| cannot("capture packets"))?,
             v4: any(true).then(|| raw(Domain::IPV4)).transpose()?,
             v6: any(false).then(|| raw(Domain::IPV6)).transpose()?,
             frames: (!hops.is_empty()).then(|| raw(Domain::PACKET)).transpose()?,

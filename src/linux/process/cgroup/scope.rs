@@ -18,6 +18,7 @@ use crate::error::Missing;
 use crate::id::ProcessId;
 use crate::linux::process::caller::may_change;
 use crate::linux::process::child::poll_until;
+use crate::linux::process::remedy;
 use crate::linux::process::{self, socket_tags};
 
 /// Starts the name of every cgroup of this module.
@@ -51,7 +52,10 @@ impl LockedCgroup {
     /// [`Missing`] if the cgroup file system is not writable.
     pub fn create(cgroup: &Cgroup) -> Result<Self> {
         let directory = cgroup.directory();
-        let explain = |error| Missing::new(format!("cannot create the cgroup {}: {error}", directory.display()));
+        let explain = |error| {
+            let hint = remedy::if_read_only(&error);
+            Missing::new(format!("cannot create the cgroup {}: {error}{hint}", directory.display()))
+        };
         let deadline = Instant::now() + LOCK_TIMEOUT;
         loop {
             match DirBuilder::new().mode(MODE).create(directory) {

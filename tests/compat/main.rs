@@ -3,12 +3,15 @@
 //!
 //! `scripts/check-upgrade --record` records their fixtures.
 
+testkit::require_isolation!();
+
 mod legacy;
 mod releases;
 mod rust_api;
 mod rust_api_0_2;
 mod rust_api_0_3;
 mod rust_api_0_4;
+mod rust_api_0_6;
 mod transcript;
 
 testkit::shell_modules!(newer);

@@ -51,8 +51,8 @@ fn command_lines_of_27cbf08_give_the_same_results() {
     check("27cbf08", "commands");
 }
 
-#[test]
-fn faults_of_every_release_are_listed_renewed_and_healed() {
+#[testkit::slow_test]
+fn faults_of_older_releases_are_listed_renewed_and_healed() {
     check("08086de", "faults");
     check("cef9f62", "faults");
     check("27cbf08", "faults");
@@ -75,7 +75,7 @@ fn labs_of_every_release_restart_with_their_data() {
 }
 
 #[testkit::slow_test]
-fn scenarios_of_every_release_pass_and_their_records_keep_every_field() {
+fn scenarios_of_older_releases_pass_and_their_records_keep_every_field() {
     check("08086de", "scenario");
     check("cef9f62", "scenario");
     check("27cbf08", "scenario");
@@ -209,7 +209,7 @@ fn this_controller_can_use_an_f8d0fa19_host() {
     check("f8d0fa19", "controller");
 }
 
-#[test]
+#[testkit::slow_test]
 fn command_lines_of_8a23b548_give_the_same_results() {
     check("8a23b548", "commands");
 }
@@ -224,37 +224,37 @@ fn a_lab_of_8a23b548_restarts_with_its_data_and_reports_its_etcd() {
     check("8a23b548", "lab");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_fault_of_8a23b548_is_renewed_and_healed_with_its_companion() {
     check("8a23b548", "companion");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_scoped_fault_of_8a23b548_keeps_its_cgroup_until_it_is_healed() {
     check("8a23b548", "scope");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_process_fault_of_8a23b548_is_stale_after_a_restart() {
     check("8a23b548", "restart");
 }
 
-#[test]
+#[testkit::slow_test]
 fn servers_that_8a23b548_has_moved_keep_their_cgroups_and_tags_until_they_are_healed() {
     check("8a23b548", "moved");
 }
 
-#[test]
+#[testkit::slow_test]
 fn session_requests_of_8a23b548_get_the_same_replies() {
     check("8a23b548", "session");
 }
 
-#[test]
+#[testkit::slow_test]
 fn an_8a23b548_controller_can_use_this_host() {
     check("8a23b548", "host");
 }
 
-#[test]
+#[testkit::slow_test]
 fn this_controller_can_use_an_8a23b548_host() {
     check("8a23b548", "controller");
 }
@@ -267,4 +267,74 @@ fn etcd_drills_of_8a23b548_give_the_same_results() {
 #[testkit::slow_test]
 fn a_private_lab_of_8a23b548_restarts_with_its_data_and_is_selected_only_by_name() {
     check("8a23b548", "private_lab");
+}
+
+#[test]
+fn command_lines_of_a590abc7_give_the_same_results() {
+    check("a590abc7", "commands");
+}
+
+#[test]
+fn faults_of_a590abc7_are_listed_renewed_and_healed() {
+    check("a590abc7", "faults");
+}
+
+#[test]
+fn drill_options_of_a590abc7_give_the_same_plans() {
+    check("a590abc7", "drills");
+}
+
+#[test]
+fn a_strict_scenario_of_a590abc7_passes_and_its_record_keeps_every_field() {
+    check("a590abc7", "scenario");
+}
+
+#[test]
+fn a_fault_of_a590abc7_is_renewed_and_healed_with_its_companion() {
+    check("a590abc7", "companion");
+}
+
+#[test]
+fn a_scoped_fault_of_a590abc7_keeps_its_cgroup_until_it_is_healed() {
+    check("a590abc7", "scope");
+}
+
+#[test]
+fn a_process_fault_of_a590abc7_is_stale_after_a_restart() {
+    check("a590abc7", "restart");
+}
+
+#[test]
+fn servers_that_a590abc7_has_moved_keep_their_cgroups_and_tags_until_they_are_healed() {
+    check("a590abc7", "moved");
+}
+
+#[test]
+fn a_strict_heal_ignores_the_leftovers_that_a590abc7_has_marked() {
+    check("a590abc7", "leftovers");
+}
+
+#[test]
+fn session_requests_of_a590abc7_get_the_same_replies() {
+    check("a590abc7", "session");
+}
+
+#[test]
+fn an_a590abc7_controller_can_use_this_host() {
+    check("a590abc7", "host");
+}
+
+#[test]
+fn this_controller_can_use_an_a590abc7_host() {
+    check("a590abc7", "controller");
+}
+
+#[testkit::slow_test]
+fn etcd_drills_of_a590abc7_keep_tls_a_login_and_their_codes() {
+    check("a590abc7", "tls_drill");
+}
+
+#[testkit::slow_test]
+fn a_private_lab_of_a590abc7_restarts_with_tls_and_is_removed_once_abandoned() {
+    check("a590abc7", "tls_lab");
 }

@@ -102,6 +102,8 @@ check_etcd_drills() {
   run_drills etcd_drills.sh
 }
 
+check_tls_drill() { run_drills tls_drill.sh; }
+
 # The subcommands that work for a user whom sudo allows only `playdead session`.
 check_unprivileged() {
   # The user may be unable to enter the directory of the build.
@@ -176,6 +178,60 @@ check_private_lab() {
   rm playdead.toml
   record quorum --json
   record lab down --lab $lab --purge --json
+}
+
+# A drill removes abandoned labs before it looks for etcd.
+sweep_private_labs() {
+  ends 1 playdead drill --etcd --etcd-binary /run/missing --privileged -- true
+  says /run/missing
+}
+
+# A private lab with TLS and host names restarts with its data. The next drill removes it once its lock is free.
+check_tls_lab() {
+  local file lab=private-drill-00000000
+  local directory=/var/lib/playdead/$lab etcdctl=(playdead lab exec agent --lab "$lab" -- etcdctl)
+  playdead lab up --lab $lab --etcd 1
+  "${etcdctl[@]}" --endpoints etcd1:2379 put key kept
+  playdead lab kill etcd1 --lab $lab
+  cp private-lab/hosts /etc/netns/$lab-etcd1/
+  cp private-lab/command $directory/etcd1/
+
+  # One self-signed certificate stands in for all of the release's.
+  openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /O=lab -addext subjectAltName=DNS:etcd1 \
+    -keyout any.key -out any.crt
+  while read -r file; do
+    case $file in
+      *.crt | *.key) install -D "any.${file##*.}" "$directory/$file" ;;
+      *) install -D /dev/null "$directory/$file" ;;
+    esac
+  done <private-lab/files
+
+  record lab start etcd1 --lab $lab --json
+  etcdctl+=(--endpoints https://etcd1:2379 --cacert "$PWD/any.crt" --cert "$PWD/any.crt" --key "$PWD/any.key")
+  eventually "${etcdctl[@]}" endpoint health
+  [ "$("${etcdctl[@]}" get key --print-value-only)" = kept ]
+
+  exec 6<$directory/agent/lock
+  flock 6
+  sweep_private_labs
+  [ -e /run/netns/$lab-etcd1 ]
+  exec 6<&-
+  sweep_private_labs
+  prints_nothing find /run/netns /etc/netns /var/lib/playdead -name "$lab*"
+}
+
+# The release's strict fault has recorded only retransmissions, in both families. They are no hits because it has marked
+# their connections as leftovers.
+check_leftovers() {
+  local family
+  load_rules <leftovers.nft
+  record heal strict --netns n1 --strict --json
+  for family in 4 6; do
+    load_rules <leftovers.nft
+    ip netns exec n1 nft delete set inet playdead-strict hit_leftovers$family
+    record heal strict --netns n1 --strict --json
+  done
+  has_no_tables
 }
 
 # The release's scenario passes, and its record keeps every field. The order of the omitted events depends on timing.

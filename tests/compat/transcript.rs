@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 /// Fields whose values are prose or measurements. They must still exist and have the same type.
 const VOLATILE: &str = "about allowed bytes each_second error errors first_error first_line found gaps holder_pid \
-                        inconclusive max median namespace nanos note notes packets pid plan raw_packets \
-                        recovery_successes rules said secs seen sent since successes summary term text version wall \
-                        what why";
+                        inconclusive last_messages listeners max median namespace nanos note notes packets pid plan \
+                        raw_packets recovery_successes rules said secs seen sent since successes summary term text \
+                        version wall what why";
 
 fn may_differ(path: &str, key: &str, released: &Value) -> bool {
     let is_time = matches!(key.rsplit(['_', '-']).next(), Some("ms" | "ns" | "s" | "ends"));

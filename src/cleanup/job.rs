@@ -13,9 +13,10 @@ use super::watchdog::Watchdog;
 use crate::cluster::{self};
 use crate::error::shell_code;
 use crate::id::ProcessId;
+use crate::linux::process::autogroup::in_lighter_session;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::peek_exit;
-use crate::linux::process::privilege::{Privilege, in_own_session};
+use crate::linux::process::privilege::Privilege;
 
 /// Timeout for a node's commands, such as `kill` and `start`.
 const NODE_COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -93,7 +94,7 @@ impl Job {
             (via.shell(), cluster::script(&script.command, &script.env))
         } else {
             let mut shell = Command::new("sh");
-            in_own_session(shell.current_dir(&script.directory).env_remove(MARKER).envs(&script.env));
+            in_lighter_session(shell.current_dir(&script.directory).env_remove(MARKER).envs(&script.env));
             let command = shlex::try_quote(&script.command).context("the command contains a NUL byte")?;
             (shell, format!("exec sh -c {command} </dev/null\n"))
         };

@@ -13,7 +13,7 @@ use super::nodes::Node;
 use super::process::{DYING, Process, wait_until};
 use crate::id::ProcessId;
 use crate::linux::process::output::last_line;
-use crate::linux::process::privilege::in_own_session;
+use crate::linux::process::autogroup::in_lighter_session;
 use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool, find_on_path};
 use crate::linux::snapshot::Snapshot;
 
@@ -167,7 +167,7 @@ pub(super) fn spawn(node: &Node) -> Result<Process> {
     let program = words.next().with_context(|| format!("{} is empty", node.directory().join("command").display()))?;
     let mut etcd = Command::new(program);
     etcd.args(words).env_clear().envs(environment());
-    in_own_session(etcd.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log));
+    in_lighter_session(etcd.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log));
     let ns = node.namespace()?;
     let child =
         ns.run_with_etc(|| etcd.spawn())?.with_context(|| format!("cannot start {program} on {}", node.name))?;

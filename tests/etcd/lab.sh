@@ -133,3 +133,15 @@ END
   [ "$(cd record/logs && echo *)" = 'etcd1.log etcd2.log etcd3.log' ]
   ends 0 playdead lab down --purge
 }
+
+test_members_and_commands_get_less_of_a_busy_machine_than_the_callers_session() {
+  local own
+  own=$(</proc/self/autogroup)
+  ends 0 playdead lab up --etcd 1 --heartbeat-interval 50
+  ends 0 cat "/proc/$(pgrep -x etcd)/autogroup"
+  says ' nice 5'
+  echo 'steps = [{ run.command = "grep -w \"nice 5\" /proc/self/autogroup" }]' >scenario.toml
+  ends 0 playdead run scenario.toml --lab lab
+  [ "$(</proc/self/autogroup)" = "$own" ]
+  ends 0 playdead lab down --purge
+}

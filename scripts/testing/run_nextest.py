@@ -104,7 +104,7 @@ class Nextest:
         command += ["--cargo-metadata", str(self.work / "cargo.json")]
         command += ["--binaries-metadata", str(self.work / "binaries.json")]
         command += ["--tool-config-file", f"playdead:{config}"]
-        command += ["--config", "target.'cfg(all())'.runner = 'scripts/isolate'"]
+        command += ["--config", "target.'cfg(all())'.runner = 'scripts/testing/run-binary'"]
         output = subprocess.DEVNULL if is_quiet else None
         self.process = subprocess.Popen(command + arguments, stdout=output, stderr=output, start_new_session=True)
         # The signal may have arrived before there was a process to pass it to.

@@ -7,6 +7,8 @@
 //! at the one behind it); `PLAYDEAD_CRASH=N` kills each command at N of them. Else it is killed at a few, mostly beside
 //! calls that change something.
 
+testkit::require_isolation!();
+
 mod faults;
 mod labs;
 mod places;

@@ -1,5 +1,7 @@
 //! Tests that need root and a real etcd.
 
+testkit::require_isolation!();
+
 mod expect;
 mod flap;
 mod lab;

@@ -5,6 +5,8 @@
 //! `scripts/test` runs a sample. Each tier checks its rows concurrently in one test, because nextest runs each of these
 //! tests alone.
 
+testkit::require_isolation!();
+
 mod bystanders;
 mod cell;
 mod compare;

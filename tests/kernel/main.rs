@@ -1,5 +1,7 @@
 //! Tests that need root, the kernel and small tools such as `ip`, `nft` and Python.
 
+testkit::require_isolation!();
+
 mod api;
 mod bad_links;
 mod concurrency;

@@ -16,6 +16,8 @@ fn ip(line: &str) {
 
 /// Each with a loopback device, and an address on one segment with the others.
 fn namespaces(names: &[&str]) -> Namespaces {
+    let is_isolated = std::env::var_os("ISOLATE_CGROUPS").is_some();
+    assert!(is_isolated, "this example adds network namespaces; run it with scripts/test");
     for name in names {
         ip(&format!("netns add {name}"));
         ip(&format!("-n {name} link set lo up"));

@@ -1,6 +1,8 @@
 //! Tests that need container engines, an SSH server, servers other than etcd, Ansible or Go. `scripts/test --all` runs
 //! them, and `--slow` those that are not marked as extra.
 
+testkit::require_isolation!();
+
 mod ansible;
 mod api_library;
 mod api_session;
@@ -23,4 +25,4 @@ mod shipped;
 mod sidecar;
 mod zookeeper;
 
-testkit::shell_modules!(evidence, examples, kubernetes, lost_reply, pods, survivors, systems);
+testkit::shell_modules!(evidence, examples, kubernetes, lost_reply, pods, saved_firewall, survivors, systems);

@@ -1,5 +1,7 @@
 //! Tests that measure kernel timers or packet rates. Each one runs alone.
 
+testkit::require_isolation!();
+
 mod edges;
 mod hung;
 mod icmp_rate;

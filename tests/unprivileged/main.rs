@@ -4,4 +4,5 @@ mod corpus;
 mod help;
 mod layers;
 mod manual;
+mod plain_cargo_test;
 mod suggestions;

@@ -29,3 +29,12 @@ fn each_kind_of_leak_fails_and_is_named() {
         assert!(String::from_utf8_lossy(&output.stderr).contains(named), "{script}: {output:?}");
     }
 }
+
+#[test]
+fn a_privileged_test_refuses_to_start_without_it() {
+    let mut tests = Command::new(std::env::current_exe().unwrap());
+    let output = tests.arg("the_exit_code_of_the_command").env_remove("ISOLATE_CGROUPS").output().unwrap();
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    assert!(output.stdout.is_empty(), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("run them with scripts/test"), "{output:?}");
+}

@@ -6,6 +6,7 @@ pub mod cgroup;
 pub mod cli;
 pub mod counters;
 pub mod flow;
+pub mod isolation;
 pub mod labs;
 pub mod manual;
 pub mod net;

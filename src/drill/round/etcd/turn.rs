@@ -9,7 +9,7 @@ use super::usage::connected;
 use super::{Executed, Stop, Turn, is_harmless_miss};
 use crate::drill::judge::FaultHistory;
 use crate::drill::judge::etcd::{BeforeFailure, Observations, Recording};
-use crate::drill::spec::{Demand, DrillKind, Effect, Step};
+use crate::drill::spec::{Demand, DrillKind, Effect, Step, Victims};
 use crate::record::{RoundReport, RoundResult};
 
 /// Limits how often the judge is asked.
@@ -43,12 +43,19 @@ impl Turn<'_, '_> {
             // The service has changed members by itself, just before the fault.
             return Err(Stop::Retry);
         }
-        if report.result == RoundResult::Passed && round.demand == Demand::Failover {
+        if report.result == RoundResult::Passed && round.demand == Demand::Failover && !self.fails_unused(&round) {
             let healed = self.execution.client.log().start + round.fault.recovery_start();
             self.state.left.extend(round.before.roles.members.into_iter().map(|member| (member, healed)));
         }
         self.execution.mark(&round.fault, &report);
         Ok(report)
+    }
+
+    /// Whether this is the turn of `election` for a member that the service does not use, and so cannot leave.
+    fn fails_unused(&self, round: &Recording) -> bool {
+        let roles = &round.before.roles;
+        self.plan.victims == Victims::UnusedThenBusiest
+            && !roles.members.iter().any(|member| roles.members_in_use.contains(member))
     }
 
     fn begin_failure(&mut self, before: BeforeFailure, working_since: Duration) -> Result<Recording, Stop> {

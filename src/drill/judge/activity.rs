@@ -29,7 +29,6 @@ pub(in crate::drill) struct Activity {
     open: HashMap<Inode, usize>,
     sample_times: Vec<Duration>,
     /// The [`Sample::other_servers`], each with the last sample that had it.
-    #[serde(default)]
     pub(super) other_servers: BTreeMap<SocketAddr, Duration>,
     /// See [`Sample::blind_spot`].
     pub(super) blind_spot: Option<String>,

@@ -6,11 +6,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use expect_test::expect_file;
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::etcd_report::EtcdSummary;
 use crate::drill::{EtcdOptions, Plan, Recording};
 use crate::linux::process::tool::Tool;
-use crate::record::{RoundReport, RunResult};
+use crate::record::{RoundReport, RoundResult, RunResult};
 
 const DRILLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/etcd/drills");
 
@@ -18,11 +20,28 @@ fn load(drill: &str) -> Vec<(String, Recording)> {
     let path = format!("{DRILLS}/{drill}.json.gz");
     let output = Tool::new(Command::new("gzip").args(["-dc", &path]), Duration::from_secs(60)).run().unwrap();
     assert!(output.status.success(), "{output:?}");
-    serde_json::Deserializer::from_slice(&output.stdout).into_iter().map(Result::unwrap).collect()
+
+    let mut recordings = Vec::new();
+    for saved in serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>() {
+        let saved = saved.unwrap();
+        let stale = format!("{drill} does not have the fields of `Recording`; run scripts/record-drills");
+        let recording = Deserialize::deserialize(&saved).expect(&stale);
+        // serde ignores an unknown field, and accepts a missing `Option`.
+        assert!(serde_json::to_value(&recording).unwrap() == saved, "{stale}");
+        recordings.push(recording);
+    }
+    recordings
 }
 
-/// `problems` has `ROUND:CODE` for each row that does not pass.
-fn replay(drill: &str, problems: &str) {
+#[track_caller]
+fn assert_hint(reports: &[RoundReport], round: &str, text: &str) {
+    let report = reports.iter().rfind(|report| report.kind == round).unwrap();
+    assert!(report.hint.as_ref().is_some_and(|hint| hint.contains(text)), "{report:#?}");
+}
+
+/// `problems` has `ROUND:CODE` for each row that does not pass. `rounds` is the number of the drill's rounds, because
+/// one that ended before its fault has no recording, and would seem to have passed.
+fn replay(drill: &str, rounds: usize, problems: &str) -> Vec<RoundReport> {
     let recordings = load(drill);
     let mut plans = Vec::new();
     let mut reports = Vec::new();
@@ -38,6 +57,7 @@ fn replay(drill: &str, problems: &str) {
         reports.push(report);
     }
     plans.dedup_by_key(|plan| plan.name);
+    assert_eq!(plans.len(), rounds, "{drill} lacks a round; record it again");
 
     let options =
         EtcdOptions { plans, always: Some(String::new()), when_alone: Some(String::new()), ..EtcdOptions::default() };
@@ -48,89 +68,122 @@ fn replay(drill: &str, problems: &str) {
     sections.push(summary.verdict(&rows[1..], if found.is_empty() { RunResult::Passed } else { RunResult::Unmet }));
     expect_file![format!("{DRILLS}/{drill}.txt")].assert_eq(&(sections.join("\n") + "\n"));
     assert_eq!(found.join(" "), problems, "{drill}");
+    reports
+}
+
+#[test]
+fn the_sound_agent_passes_every_round() {
+    let reports = replay("agent", 10, "");
+    let mut passed = Vec::new();
+    for report in &reports {
+        if report.result == RoundResult::Passed {
+            passed.push(report.kind);
+        }
+    }
+    passed.dedup();
+    assert_eq!(passed.len(), 10, "{passed:?}");
 }
 
 #[test]
 fn each_defect_of_the_example_agent_fails_its_rounds_and_no_others() {
-    replay("agent", "");
-    replay("agent-pinned", "dead-process:gap hung-process:gap dead-host:gap no-quorum:gap");
-    // In this recording, the leader served only the agent's lease.
-    replay("agent-no-timeout", "hung-process:gap dead-host:gap election:keys-missing");
-    replay("agent-no-leader-requirement", "no-quorum:gap");
-    replay("agent-exits-when-alone", "all-refused:exited all-silent:exited all-restart:exited");
-    replay("agent-never-catches-up", "all-refused:not-recovered all-silent:not-recovered all-restart:not-recovered");
-    replay("agent-trusts-expired-lock", "all-refused:check-failed all-silent:check-failed");
+    replay("agent-pinned", 10, "dead-process:gap hung-process:gap dead-host:gap no-quorum:gap election:gap");
+    // In this recording, the agent also lost its lease in the election, while its watch continued.
+    replay("agent-no-timeout", 10, "hung-process:gap dead-host:gap election:keys-missing");
+    let reports = replay("agent-no-leader-requirement", 10, "no-quorum:gap");
+    assert_hint(&reports, "no-quorum", "WithRequireLeader");
+    replay("agent-exits-when-alone", 10, "all-refused:exited all-silent:exited all-restart:exited");
+    replay(
+        "agent-never-catches-up",
+        10,
+        "all-refused:not-recovered all-silent:not-recovered all-restart:not-recovered",
+    );
+    replay("agent-trusts-expired-lock", 10, "all-refused:check-failed all-silent:check-failed");
 }
 
 #[test]
 fn each_round_of_the_private_lab_finds_a_defect_that_no_other_default_round_finds() {
-    replay("brief-stops-with-member", "rolling-restart:gap");
-    replay("brief-exits-without-leader", "majority-down:exited");
-    replay("brief-ignores-compaction", "long-outage:not-recovered");
-    replay("brief-misses-deletes", "long-outage:not-recovered restore:not-recovered");
-    replay("brief-ignores-restore", "restore:not-recovered");
-    replay("brief-waits-for-first-member", "start-member-down:gap");
-    replay("brief-skips-first-read", "start-alone:not-recovered");
+    replay("brief-stops-with-member", 16, "rolling-restart:gap");
+    replay("brief-exits-without-leader", 16, "majority-down:exited");
+    replay("brief-ignores-compaction", 16, "long-outage:not-recovered");
+    replay("brief-misses-deletes", 16, "long-outage:not-recovered restore:not-recovered");
+    let reports = replay("brief-ignores-restore", 16, "restore:not-recovered");
+    assert_hint(&reports, "restore", "--bump-revision");
+    replay("brief-waits-for-first-member", 16, "start-member-down:gap");
+    replay("brief-skips-first-read", 16, "start-alone:not-recovered");
 }
 
 #[test]
 fn a_wrong_server_name_fails_every_failover_and_a_lost_token_every_restart() {
     replay(
         "brief-expects-first-name",
-        "dead-process:gap hung-process:gap dead-host:gap no-quorum:gap start-member-down:gap",
+        16,
+        "dead-process:gap hung-process:gap dead-host:gap no-quorum:gap election:gap start-member-down:gap",
     );
-    replay("brief-never-logs-in-again", "all-restart:not-recovered rolling-restart:gap restore:not-recovered");
+    replay("brief-never-logs-in-again", 16, "all-restart:not-recovered rolling-restart:gap restore:not-recovered");
 }
 
 #[test]
 fn a_flood_of_reconnects_gets_only_a_note() {
-    replay("Floods", "");
+    replay("Floods", 1, "");
 }
 
 #[test]
 fn a_return_to_the_failed_member_without_a_timeout_fails() {
-    replay("ReturnsWithoutTimeout", "hung-process:gap dead-host:gap");
-    replay("ReturnsInBackground", "hung-process:stuck dead-host:endless-connect");
+    replay("ReturnsWithoutTimeout", 2, "hung-process:gap dead-host:gap");
+    replay("ReturnsInBackground", 2, "hung-process:stuck dead-host:endless-connect");
 }
 
 #[test]
 fn a_service_may_slow_down_but_not_keep_waiting_for_the_failed_member() {
-    replay("SlowsDown", "");
-    replay("RoundRobin3s", "");
-    replay("RoundRobin5s", "hung-process:long-waits");
+    replay("SlowsDown", 3, "");
+    replay("RoundRobin3s", 1, "");
+    replay("RoundRobin5s", 1, "hung-process:long-waits");
 }
 
 #[test]
 fn a_lost_watch_or_registration_is_untested() {
-    replay("LosesWorker", "dead-host:watches-missing all-silent:watches-missing");
-    replay("RegistersOnce", "all-refused:keys-missing");
+    replay("LosesWorker", 2, "dead-host:watches-missing all-silent:watches-missing");
+    replay("RegistersOnce", 2, "all-refused:keys-missing");
 }
 
 #[test]
 fn an_expired_lock_and_a_late_crash_fail() {
-    replay("WaitsForRenewal", "hung-process:check-failed");
-    replay("CrashesLate", "all-refused:exited");
+    replay("WaitsForRenewal", 2, "hung-process:check-failed");
+    replay("CrashesLate", 1, "all-refused:exited");
 }
 
 #[test]
 fn a_request_that_needs_no_etcd_passes_only_a_sound_service() {
-    replay("cached-sound", "");
-    replay("cached-defaults", "");
-    replay("cached-pinned", "dead-process:cached no-quorum:cached");
-    replay("cached-no-leader", "no-quorum:cached");
-    replay("cached-helper", "dead-process:cached");
+    replay("cached-sound", 4, "");
+    replay("cached-defaults", 15, "");
+    let reports = replay("cached-pinned", 2, "dead-process:cached no-quorum:cached");
+    assert_hint(&reports, "dead-process", "writes a key");
+    replay("cached-no-leader", 1, "no-quorum:cached");
+    replay("cached-helper", 1, "dead-process:cached");
+}
+
+#[test]
+fn a_health_url_never_passes_a_long_outage() {
+    replay("health-sound", 1, "long-outage:catch-up-unproven");
+    replay("health-late-watch", 1, "long-outage:watch-cancelled");
+    replay("health-short-watches", 1, "long-outage:catch-up-unproven");
 }
 
 #[test]
 fn the_report_tells_what_the_service_did() {
-    replay("MovesLate", "dead-host:gap");
-    replay("NeverReturns", "dead-process:gap");
-    replay("Deadlocks", "dead-process:gap all-silent:not-recovered");
+    replay("MovesLate", 1, "dead-host:gap");
+    replay("NeverReturns", 3, "dead-process:gap");
+    replay("Deadlocks", 2, "dead-process:gap all-silent:not-recovered");
 }
 
 #[test]
 fn real_services_keep_their_verdicts() {
-    replay("traefik", "hung-process:gap dead-host:gap no-quorum:gap election:gap");
-    replay("coredns", "hung-process:late-error dead-host:late-error no-quorum:late-error election:long-waits");
-    replay("vip-manager", "no-quorum:gap all-refused:check-failed all-silent:check-failed");
+    replay("traefik", 15, "hung-process:stuck dead-host:gap no-quorum:gap election:gap");
+    replay("coredns", 15, "hung-process:late-error dead-host:long-waits no-quorum:late-error election:long-waits");
+    replay(
+        "vip-manager",
+        15,
+        "no-quorum:gap all-refused:check-failed all-silent:check-failed long-outage:check-failed \
+         start-alone:not-recovered",
+    );
 }

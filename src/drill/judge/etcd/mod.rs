@@ -46,7 +46,6 @@ pub(crate) struct Recording {
     pub(in crate::drill) demand: Demand,
     pub(in crate::drill) effect: Effect,
     pub(in crate::drill) complication: Option<Complication>,
-    #[serde(default)]
     pub(in crate::drill) is_selected_by_kinds: bool,
     /// They include the extra time of a grace period.
     pub(crate) limits: Limits,
@@ -67,18 +66,15 @@ pub(in crate::drill) struct BeforeFailure {
     /// The endpoints of the members that sent the service no data.
     pub(in crate::drill) unused: BTreeSet<SocketAddr>,
     /// The servers that `--except` declares not to be members, such as those of a second cluster.
-    #[serde(default)]
     pub(in crate::drill) excepted: BTreeSet<SocketAddr>,
     /// The members that the service has left in earlier rounds, and does not use now.
     pub(in crate::drill) avoided: Vec<String>,
     pub(in crate::drill) counts: Counts,
     /// In a start round, this refers to the service's old run.
-    #[serde(default)]
     pub(in crate::drill) working_since: Duration,
     /// Whether etcd's counts include other clients.
     pub(in crate::drill) is_shared: bool,
     /// The watches that are known to belong to other clients.
-    #[serde(default)]
     pub(in crate::drill) foreign_watches: u64,
     pub(in crate::drill) has_watch_on_victim: bool,
 }
@@ -93,7 +89,6 @@ pub(in crate::drill) struct Observations {
     /// A check that has not had a run that counts.
     pub(in crate::drill) awaited_check: Option<CheckKind>,
     /// Whether the request that drill started just before the heal has written nothing to etcd.
-    #[serde(default)]
     pub(in crate::drill) lacks_write: bool,
     #[serde(skip)]
     pub(in crate::drill) notes: Vec<Note>,

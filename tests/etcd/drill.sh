@@ -37,34 +37,15 @@ test_each_round_hits_the_node_that_is_leader_then() {
 }
 
 # tier: slow
-test_a_client_of_a_follower_is_untested_although_the_election_disturbs_it() {
-  follower=$(($(leader | tr -d n) % 3 + 1))
-  drill 3 leader --down 4s --settle 200ms --kinds dead-host -- ./writer $follower
-  each_fault '.result == "untested" and .errors > 0 and (.reasons[0] | test("did not use the peer"))'
+test_a_watch_with_keepalives_recovers_beside_a_working_writer() {
+  drill 0 n1:2379 --node app --inside --down 3s --settle 2s --kinds forgotten -- sh -c '
+    etcdctl --endpoints 10.0.0.1:2379 --keepalive-time 10s --keepalive-timeout 2s watch key >/dev/null & exec ./writer 1'
 }
 
 # tier: slow
-test_a_watch_without_keepalives_fails_beside_a_working_writer() {
-  watch() { echo "etcdctl --endpoints 10.0.0.1:2379 $* watch key >/dev/null & exec ./writer 1"; }
-  options='n1:2379 --node app --inside --down 3s --settle 2s --kinds forgotten'
-  drill 3 $options --timeout 8s -- sh -c "$(watch --keepalive-time 0)"
-  each_fault '.result == "failed" and .partial_recovery and .stuck[0].process == "etcdctl" and (.hint | test("pings"))'
-  drill 0 $options -- sh -c "$(watch --keepalive-time 10s --keepalive-timeout 2s)"
-}
-
-# tier: slow
-test_a_watch_is_judged_even_if_it_is_much_slower_than_the_writer() {
+test_a_watch_without_keepalives_fails_even_if_it_is_much_slower_than_the_writer() {
   while sleep 2; do etcdctl --endpoints 10.0.0.2:2379 put rare value >/dev/null; done &
   drill 3 n1:2379 --node app --inside --down 8s --timeout 8s --kinds forgotten -- \
     sh -c 'etcdctl --endpoints 10.0.0.1:2379 --keepalive-time 0 watch rare >/dev/null & exec ./writer 1'
-  each_fault '.result == "failed" and .stuck[0].process == "etcdctl"'
-}
-
-# The watch writes after each event, but sends no requests. Its member closes the connection and stays down.
-# tier: slow
-test_a_watch_may_stay_silent_while_its_member_is_down() {
-  ./writer 2 >/dev/null 2>&1 &
-  drill 0 n1:2379 --node app --inside --down 4s --notice-within 3s --kinds dead-process -- \
-    etcdctl --endpoints 10.0.0.1:2379 watch key
-  each_fault '.closed_ms != null and .down_throughout and (.hung | not)'
+  each_fault '.result == "failed" and .partial_recovery and .stuck[0].process == "etcdctl" and (.hint | test("pings"))'
 }

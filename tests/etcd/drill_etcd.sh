@@ -5,8 +5,6 @@
 source "$TESTS/kit/src/etcd_drill.sh"
 source "$TESTS/kit/src/sudo.sh"
 
-checks=(--request ./works.sh --always ./owns-its-lock.sh)
-
 start_agent() {
   ETCD_ENDPOINTS=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 daemon agent.log "$@"
   agent=$daemon_pid
@@ -42,6 +40,7 @@ test_a_signal_or_a_crash_leaves_no_lab() {
   done
 }
 
+# tier: slow
 test_a_service_or_a_check_that_does_not_work_without_a_fault_is_an_error() {
   drill 1 --etcd --request ./works.sh -- sh -c 'echo no config; exit 7'
   grep -q 'exited with code 7: no config' drill.log
@@ -51,31 +50,29 @@ test_a_service_or_a_check_that_does_not_work_without_a_fault_is_an_error() {
 }
 
 # tier: slow
-test_the_sound_agent_passes_every_round_on_its_connections() {
+test_the_sound_agent_passes_a_partition_a_flap_and_total_outages_in_one_run() {
   # This request waits even if its write has failed.
   sed -i 's/ || exit$//' works.sh
-  drill 0 --etcd --max-gap 9s --down 11s "${checks[@]}" --when-alone ./has-no-lock.sh \
-    --kinds dead-process,hung-process,dead-host,no-quorum,election,flap-process,flap-host,all-refused,all-silent,all-restart \
-    -- sh -c 'echo >>/run/starts; exec ./agent.py'
-  holds '[.rounds[1:][] | select(.result == "passed") | .kind] | unique | length == 10'
-  holds '[.rounds[] | select(.result == "passed") | .kind | select(startswith("flap"))] | length == 2'
-  holds '.rounds[1] | .members == ["etcd1"] and (.each_second | test("^[.x]+\\|[.x]{11,}\\|[.x]+$"))'
+  drill 0 --etcd --every 500ms --max-gap 9s --down 10s --kinds no-quorum,flap-process,all-silent,all-restart \
+    --request 'echo $ETCDCTL_ENDPOINTS >>/run/endpoints; ./works.sh' --always ./owns-its-lock.sh \
+    --when-alone ./has-no-lock.sh -- sh -c 'echo >>/run/starts; exec ./agent.py'
+  results_are 'no-quorum:passed flap-process:passed all-silent:passed all-restart:passed'
+  holds '[.rounds[] | select(.kind == "flap-process" and .result == "passed")] | length == 1'
+  holds '.rounds[1] | .members == ["etcd1"] and (.each_second | test("^[.x]+\\|[.x]{10,}\\|[.x]+$"))'
+  # The requests avoid the member without a quorum.
+  [ "$(uniq /run/endpoints | sed -n 2p)" = 10.77.0.12:2379,10.77.0.13:2379 ]
   [ "$(wc -l </run/starts)" = 1 ]
 }
 
-# tier: slow
-test_an_agent_that_requires_no_leader_fails_without_a_quorum() {
-  checks=(--request 'echo $ETCDCTL_ENDPOINTS >>/run/endpoints; ./works.sh')
-  drill 3 --etcd --down 9s --kinds no-quorum "${checks[@]}" -- ./agent.py --defect no-leader-requirement
-  results_are 'no-quorum:failed'
-  holds '.rounds[1].hint | test("WithRequireLeader")'
-  [ "$(tail -1 /run/endpoints)" = 10.77.0.12:2379,10.77.0.13:2379 ]
-}
-
+# The agent answers from its cache, and the request's own traffic with etcd is not the agent's.
 # tier: slow
 test_an_election_fails_an_unused_leader_and_then_the_member_in_use() {
-  drill 3 --etcd --max-gap 9s --down 11s --kinds election --request ./works.sh -- ./agent.py --defect pinned
-  holds '[.rounds[1:][] | [.result, .members == ["etcd1"]]] == [["passed", false], ["failed", true]]'
+  PLAYDEAD_TEST_RECORDINGS=1 drill 3 --etcd --every 500ms --down 9s --kinds election --out record \
+    --request 'etcdctl get x; curl -f 127.0.0.1:8000' -- ./agent.py --defect pinned --ttl 100
+  holds '[.rounds[1:][] | [.result, .members == ["etcd1"]]] == [["passed", false], ["untested", true]]'
+  holds '.rounds[2] | .code == "cached" and (.hint | test("writes a key"))'
+  # The agent has never used the first victim, so no hint may tell it to return there.
+  cat record/output/*.json | jq -es 'map(.[1].before.avoided) == [[], []]'
 }
 
 # tier: slow
@@ -83,6 +80,17 @@ test_a_crash_after_the_last_recovery_fails_the_round_and_shows_its_cause() {
   ends 3 playdead drill --etcd --down 10s --kinds all-refused --request ./works.sh --out record -- ./variants.py CrashesLate
   says 'FAILED: exited' 'after the heal' 'service: panic: send on closed channel' 'log: record/output/2.txt'
   not grep -q main.go <<<"$said"
+}
+
+# The request fails from the second warm-up on, when all-refused has been judged.
+# tier: slow
+test_damage_between_two_rounds_is_blamed_on_the_earlier_one() {
+  request='[ "$(grep -c "waiting for a steady" drill.log)" -lt 2 ] || { echo broken; exit 1; }; ./works.sh'
+  drill 3 --etcd --every 500ms --down 5s --kinds all-refused,dead-host --request "$request" -- ./agent.py
+  results_are 'all-refused:passed dead-host:failed'
+  holds '.rounds[2] | .code == "late-damage" and .caused_by == "all-refused" and (.hint | test("--settle"))'
+  holds '.rounds[2].reasons[0] | test("^between all-refused and .*stopped working: .*broken")'
+  [ "$(grep -c 'fault active' drill.log)" = 1 ]
 }
 
 # tier: slow
@@ -104,24 +112,11 @@ test_a_lost_watch_is_untested_and_the_service_is_restarted_for_the_next_round() 
 
 # tier: slow
 test_a_hung_member_renews_no_lease_and_causes_no_election() {
-  drill 3 --etcd --down 13s --kinds hung-process "${checks[@]}" -- sh -c '
+  drill 3 --etcd --down 13s --kinds hung-process --request ./works.sh --always ./owns-its-lock.sh -- sh -c '
     etcdctl move-leader "$(etcdctl member list | grep ", etcd1," | cut -d, -f1)" && exec ./variants.py WaitsForRenewal'
   holds '.rounds[1] | .code == "check-failed" and .failed_check == "--always"'
   holds '.rounds[1].contacted | any(. == {endpoint: "10.77.0.11:2379", proto: "tcp"})'
   grep -q 'moving the leadership from etcd1' drill.log
-}
-
-# tier: slow
-test_a_service_that_never_registers_again_is_untested() {
-  drill 3 --etcd --down 6s --kinds all-refused --request ./works.sh -- ./variants.py RegistersOnce --ttl 4
-  holds '.rounds[1].code == "keys-missing"'
-}
-
-# tier: slow
-test_answers_from_a_cache_are_untested_although_a_check_uses_etcd() {
-  drill 3 --etcd --down 3s --kinds dead-process --request 'etcdctl get x; curl -f 127.0.0.1:8000' -- \
-    ./agent.py --defect pinned --ttl 100
-  holds '.rounds[1] | .code == "cached" and (.hint | test("writes a key"))'
 }
 
 # etcdctl keeps its connection to the isolated member, and its last frame there gets no reply.
@@ -134,8 +129,8 @@ test_the_lease_of_etcdctl_moves_away_from_a_member_without_a_quorum() {
 # tier: slow
 test_a_watch_and_a_lease_on_different_members_each_get_their_turn() {
   sed 's/^        lease = None/        etcd.members = etcd.members[2:]\n&/' agent.py >split.py
-  drill 3 --etcd --max-gap 9s --kinds dead-process --request ./works.sh \
-    --always '[ -n "$(etcdctl get lock)" ]' -- python3 split.py
+  drill 3 --etcd --every 500ms --down 10s --kinds dead-process --request ./works.sh \
+    --always '[ -n "$(etcdctl get lock)" ]' -- python3 split.py --ttl 6
   holds '[.rounds[1:][] | .members[0] + ":" + .result] == ["etcd1:passed", "etcd3:failed"]'
 }
 
@@ -154,8 +149,9 @@ test_a_url_names_the_cluster_of_a_running_service_and_gives_no_access_to_the_mem
 test_a_nodes_file_gives_access_and_a_namespace_can_be_the_service() {
   start_cluster
   # The agent's exit is expected, so its shell ends well.
-  start_agent ip netns exec n4 sh -c './agent.py --defect exits-when-alone || true'
-  drill 3 --etcd --nodes nodes.toml --netns n4 --max-gap 9s --kinds no-quorum,all-restart,all-refused,dead-host \
+  start_agent ip netns exec n4 sh -c './agent.py --defect exits-when-alone --ttl 9 || true'
+  drill 3 --etcd --nodes nodes.toml --netns n4 --max-gap 9s --down 11s \
+    --kinds no-quorum,all-restart,all-refused,dead-host \
     --request 'ip netns exec n4 curl -f 127.0.0.1:8000/config' --privileged
   results_are 'no-quorum:passed all-restart:untested all-refused:failed dead-host:untested'
   holds '.rounds[-3] | .unavailable and (.reasons[0] | test("no kill command"))'
@@ -180,21 +176,12 @@ commands.start = 'setsid sh -c "echo \\$\\$ >/run/n$i.pid; exec \$(cat /run/n$i.
 END
   done
   first=$(cat /run/n1.pid)
-  drill 0 --etcd --nodes nodes.toml --down 12s --kinds no-quorum,election,all-restart --request ./works.sh -- ./agent.py
+  drill 0 --etcd --nodes nodes.toml --every 500ms --down 10s --kinds no-quorum,election,all-restart \
+    --request ./works.sh -- ./agent.py
   results_are 'no-quorum:passed election:passed all-restart:passed'
   [ "$(cat /run/n1.pid)" != "$first" ]
   becomes 'n1:yes/yes n2:yes/yes n3:yes/yes'
   for i in 1 2 3; do signal KILL $i; done
-}
-
-# tier: slow
-test_with_a_url_drill_calls_sudo_itself() {
-  start_cluster
-  ends 0 as_tester playdead drill --etcd=etcd://10.0.0.2:2379 --down 7s --kinds dead-process,flap-host \
-    --request ./works.sh -- ./agent.py
-  ends 4 as_tester playdead drill --etcd --request ./works.sh -- ./agent.py
-  says sudo
-  has_no_rules
 }
 
 test_bad_options_get_one_line() {

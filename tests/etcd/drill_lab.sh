@@ -11,6 +11,7 @@ keeps_the_lab() {
   [ "$(pgrep -cf -- --initial-cluster-token=private-drill)" = 3 ]
 }
 
+# tier: slow
 test_the_next_drill_removes_the_lab_of_a_killed_drill_and_no_other() {
   "$PLAYDEAD" drill --etcd --timeout 5m --request 'sleep 300' -- \
     sh -c 'trap "" HUP; echo "$$ $PLAYDEAD_WORK" >/run/service; exec sleep 301' >drill.log 2>&1 &

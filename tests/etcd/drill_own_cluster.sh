@@ -35,17 +35,23 @@ test_a_members_loopback_address_fails_with_it_and_an_unknown_address_is_untested
 # tier: slow
 test_a_service_on_a_members_host_reaches_every_member_while_one_has_no_quorum() {
   start_cluster
-  options=(--etcd --nodes nodes.toml --max-gap 9s --down 11s --every 500ms --kinds no-quorum --request ./works.sh)
-  drill 3 "${options[@]}" --netns n2 -- ./agent.py --defect no-leader-requirement
+  options=(--etcd --nodes nodes.toml --every 500ms --kinds no-quorum --request ./works.sh)
+  drill 3 "${options[@]}" --down 7s --netns n2 -- ./agent.py --defect no-leader-requirement
   holds '.rounds[1] | .members == ["n1"] and .result == "failed"'
-  drill 0 "${options[@]}" --netns n1 -- ./agent.py
+  drill 0 "${options[@]}" --down 9s --netns n1 -- ./agent.py
 }
 
 # tier: slow
 test_another_clients_watch_does_not_count_for_a_service_that_drill_starts() {
   start_cluster
   start_lasting_watch_on_m1
-  drill 0 $url "${brief[@]}" --kinds dead-host --request ./works.sh -- ./variants.py KeepsConnection
+  # With a URL, drill calls sudo itself. It cannot do that for the private lab.
+  source "$TESTS/kit/src/sudo.sh"
+  ends 0 as_tester playdead drill $url --down 7s --every 500ms --kinds dead-host,flap-host --request ./works.sh -- \
+    ./variants.py KeepsConnection
+  ends 4 as_tester playdead drill --etcd --request ./works.sh -- ./agent.py
+  says sudo
+  has_no_rules
 
   keep_replacing_a_watch_on_m2
   drill 3 $url "${brief[@]}" --kinds dead-host --request ./works.sh -- env PINNED=10.0.0.1:2379 ./variants.py PinsQuietWatch
@@ -79,7 +85,7 @@ test_a_learner_in_a_nodes_file_is_not_an_endpoint() {
   add_learner 4
   start_etcd 4 4 --initial-cluster-state existing
   becomes "n4:yes/unknown"
-  drill 0 --etcd --nodes nodes.toml --max-gap 9s --down 11s --every 500ms --kinds no-quorum --request ./works.sh -- \
+  drill 0 --etcd --nodes nodes.toml --down 9s --every 500ms --kinds no-quorum --request ./works.sh -- \
     sh -c 'echo $ETCD_ENDPOINTS >/run/endpoints; exec ./agent.py'
   [ "$(cat /run/endpoints)" = 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 ]
 }
@@ -105,19 +111,21 @@ start_member_with_tls() {
 # tier: slow
 test_etcdctl_gets_the_certificates_the_certified_name_and_the_grpc_port() {
   start_member_with_tls
-  request='cd /; etcdctl put key value && echo $ETCDCTL_ENDPOINTS >/run/endpoints'
-  drill 0 --etcd=etcd://db.test:2382 "${outage[@]}" --request "$request" -- etcdctl watch key
-  [ "$(cat /run/endpoints)" = db.test:2379 ]
   nodes 1 'check = "etcd", client-port = 2382'
-  drill 0 --etcd --nodes nodes.toml "${outage[@]}" --request "$request" -- etcdctl watch key
+  drill 0 --etcd --nodes nodes.toml "${outage[@]}" --request 'cd /; etcdctl put key value' -- etcdctl watch key
+
+  # --always relies on the variables, and the other scripts pass their own certificates.
+  ctl="etcdctl ${tls[*]}"
+  drill 0 --etcd=etcd://db.test:2382 "${outage[@]}" --setup "$ctl put a b" --request "$ctl put key value" \
+    --when-alone "$ctl get a" --always 'cd /; etcdctl get a && echo $ETCDCTL_ENDPOINTS >/run/endpoints' -- \
+    etcdctl "${tls[@]}" watch key
+  [ "$(cat /run/endpoints)" = db.test:2379 ]
 }
 
 # tier: slow
-test_scripts_that_pass_their_own_certificates_keep_working() {
+test_scripts_that_pass_their_own_certificates_and_hide_their_errors_keep_working() {
   start_member_with_tls
   ctl="etcdctl ${tls[*]}"
-  drill 0 --etcd=etcd://db.test:2382 "${outage[@]}" --setup "$ctl put a b" --request "$ctl put key value" \
-    --when-alone "$ctl get a" --always 'etcdctl get a' -- etcdctl "${tls[@]}" watch key
   drill 0 --etcd=etcd://db.test:2382 "${outage[@]}" --request "$ctl put key value 2>/dev/null" -- \
     sh -c "exec $ctl watch key 2>/dev/null"
   grep -q 'without ETCDCTL_CACERT' drill.log

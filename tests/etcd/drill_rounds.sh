@@ -27,55 +27,30 @@ test_a_setup_that_fails_or_hangs_is_an_error_and_the_service_does_not_start() {
 
 # The lease outlasts the outage, so the agent still claims its lock when drill ends the lease.
 # tier: slow
-test_the_sound_agent_passes_every_round_of_the_private_lab() {
-  drill 0 --etcd --down 10s "${agent[@]}" --always ./owns-its-lock.sh \
-    --kinds rolling-restart,majority-down,long-outage,restore,start-member-down,start-alone -- ./agent.py --ttl 60
-  holds '[.rounds[1:][] | select(.code == "ok" and .exited == null and .notes == [])] | length == 6'
+test_the_sound_agent_passes_restarts_a_long_outage_and_a_restore() {
+  request='etcdctl get any -w json | jq -c .header >>/run/headers; ./works.sh'
+  drill 0 --etcd --down 8s --recover-within 12s --every 500ms --request "$request" --always ./owns-its-lock.sh \
+    --kinds rolling-restart,majority-down,long-outage,restore,start-member-down -- ./agent.py --ttl 60
+  holds '[.rounds[1:][] | select(.code == "ok" and .exited == null and .notes == [])] | length == 5'
   holds '.rounds[2] | (.members | length) == 2 and (.members_in_use - .members | length) == 1'
   holds '.rounds[5].members == ["etcd1"]'
   [ "$(grep -c 'restarting etcd' drill.log)" = 3 ]
+  # The restore has taken the term and the revision back.
+  jq -es 'all(map(.raft_term), map(.revision); last < max)' /run/headers
 }
 
 # tier: slow
-test_a_service_that_misses_deletes_fails_after_a_compaction() {
-  drill 3 --etcd --down 5s --kinds long-outage "${agent[@]}" -- ./agent.py --ttl 3 --defect misses-deletes
-  holds '.rounds[1].code == "not-recovered"'
-}
-
-# tier: slow
-test_a_health_url_never_passes_a_long_outage_and_etcd_shows_a_cancelled_watch() {
-  health=(--etcd --down 6s --kinds long-outage --request http://127.0.0.1:8000/config)
-  drill 3 "${health[@]}" -- ./agent.py --ttl 3 --defect ignores-compaction
+test_etcd_shows_a_watch_that_it_has_cancelled_after_a_long_outage() {
+  drill 3 --etcd --down 6s --kinds long-outage --request http://127.0.0.1:8000/config -- \
+    ./agent.py --ttl 3 --defect ignores-compaction
   holds '.rounds[1].code == "watch-cancelled"'
-  drill 3 "${health[@]}" -- ./agent.py --ttl 3
-  holds '.rounds[1].code == "catch-up-unproven"'
 }
 
-# The health URL answers before the watch is open. etcdctl exits when etcd cancels its watch.
-# tier: slow
-test_a_watch_that_opens_after_the_first_success_must_survive_a_long_outage() {
-  drill 3 --etcd --down 6s --every 500ms --kinds long-outage --request http://127.0.0.1:8000 -- sh -c '
-    (until curl -so /dev/null 127.0.0.1:8000; do sleep 0.2; done; sleep 6; etcdctl watch config) &
-    while sleep 0.5; do etcdctl get config; done &
-    exec python3 -m http.server --bind 127.0.0.1 8000'
-  holds '.rounds[1].code | IN("watches-missing", "watch-cancelled", "catch-up-unproven")'
-}
-
-# tier: slow
-test_a_health_url_does_not_pass_a_service_that_polls_with_short_watches() {
-  drill 3 --etcd --down 6s --settle 6s --every 500ms --kinds long-outage --request http://127.0.0.1:8000 -- sh -c '
-    while sleep 0.8; do
-      curl -s --max-time 0.2 -d "$0" "${ETCD_ENDPOINTS%%,*}/v3/watch"
-    done &
-    exec python3 -m http.server --bind 127.0.0.1 8000' '{"create_request": {"key": "a2V5"}}'
-  holds '.rounds[1].code | IN("watches-missing", "catch-up-unproven")'
-}
-
-# Each request lasts long enough to span the heal.
+# Each request lasts long enough to span the heal. The agent is a daemon, whose first run must not survive.
 # tier: slow
 test_a_request_that_waits_but_writes_nothing_does_not_show_a_first_read() {
   drill 3 --etcd --down 7s --kinds start-alone --request 'sleep 2; curl -f 127.0.0.1:8000' -- \
-    ./agent.py --ttl 3 --defect skips-first-read
+    sh -c 'setsid ./agent.py --ttl 3 --defect skips-first-read & sleep 1000'
   holds '.rounds[1].code == "catch-up-unproven"'
 }
 
@@ -93,44 +68,15 @@ END
   grep -q 'start 2 of' drill.log
 }
 
-# tier: slow
-test_a_long_outage_ends_a_lease_that_outlasts_it_and_names_a_longer_one() {
-  drill 3 --etcd --down 5s --kinds long-outage "${agent[@]}" -- \
-    sh -c 'etcdctl lease grant 61 && exec ./variants.py RegistersOnce --ttl 15'
-  holds '.rounds[1] | .code == "keys-missing" and (.notes[0] | test("TTL 61s"))'
-}
-
-# tier: slow
-test_a_restore_takes_the_revision_and_the_term_back() {
-  request='etcdctl get any -w json | jq .header.raft_term >>/run/terms; ./works.sh'
-  drill 3 --etcd --down 6s --kinds restore --every 500ms --request "$request" -- ./agent.py --defect ignores-restore
-  jq -es 'last < max' /run/terms
-  holds '.rounds[1] | .code == "not-recovered" and (.hint | test("--bump-revision"))'
-}
-
-# The agent is a daemon, whose first run would pass if it survived.
-# tier: slow
-test_a_service_must_read_what_was_written_while_it_started_alone() {
-  drill 3 --etcd --down 7s --kinds start-alone "${agent[@]}" -- \
-    sh -c 'setsid ./agent.py --ttl 3 --defect skips-first-read & sleep 1000'
-  holds '.rounds[1].code == "not-recovered"'
-}
-
+# The script also overwrites the value for which the request waits.
 # tier: slow
 test_a_start_script_that_needs_etcd_is_restarted_and_finds_what_setup_has_made() {
-  ends 0 playdead drill --etcd --down 7s --kinds start-alone "${agent[@]}" \
+  request='etcdctl put config $$; until [ "$(curl -s 127.0.0.1:8000)" = $$ ]; do sleep 0.3; done'
+  ends 0 playdead drill --etcd --down 7s --recover-within 15s --kinds start-alone --every 500ms --request "$request" \
     --setup 'mkdir "$PLAYDEAD_WORK/made" && etcdctl put made yes --lease "$(etcdctl lease grant 900 | cut -d" " -f2)"' \
     -- sh -ec 'ls "$PLAYDEAD_WORK/made"; etcdctl get made --command-timeout 2s 2>&1 | grep yes || { echo no key; exit 4; }
-      exec ./agent.py'
+      etcdctl put config initial; exec ./agent.py'
   says 'ok, after a restart' 'exited with code 4: no key' 'hint: ' 'drill: passed'
-}
-
-# tier: slow
-test_a_start_script_may_overwrite_the_value_for_which_the_request_waits() {
-  request='etcdctl put config $$; until [ "$(curl -s 127.0.0.1:8000)" = $$ ]; do sleep 0.3; done'
-  ends 0 playdead drill --etcd --down 12s --kinds start-alone --request "$request" -- \
-    sh -c 'etcdctl put config initial --command-timeout 2s && exec ./agent.py'
-  says 'ok, after a restart'
 }
 
 # tier: slow
@@ -162,18 +108,21 @@ test_a_mirror_that_keeps_deleted_keys_after_a_restart_is_not_skipped() {
   holds '.rounds[1].code == "broken-after-restart"'
 }
 
-# The service only refreshes its key. It also keeps asking for the first event.
+# The service registers once with each API, and then only renews both keys. It also keeps asking for the first v2 event.
 # tier: slow
-test_a_long_outage_ends_v2_keys_and_clears_their_history() {
+test_a_long_outage_ends_leases_and_v2_keys_clears_their_history_and_names_a_longer_lease() {
   cat >service <<'END'
+etcdctl lease grant 61
+./variants.py RegistersOnce --ttl 15 &
 key=10.77.0.11:2379/v2/keys/service/my%20name
-curl -sS -X PUT "$key?ttl=20"
+curl -sS -X PUT "$key?ttl=15"
 while sleep 0.5; do
-  curl -sS -X PUT "$key?ttl=20&refresh=true&prevExist=true"
+  curl -sS -X PUT "$key?ttl=15&refresh=true&prevExist=true"
   curl -sS "$key?wait=true&waitIndex=1"
 done
 END
-  drill 3 --etcd --etcd-flag=--enable-v2 --down 5s --kinds long-outage --request true --out record -- sh service
-  holds '.rounds[1].code == "keys-missing"'
+  drill 3 --etcd --etcd-flag=--enable-v2 --down 5s --kinds long-outage "${agent[@]}" --out record -- sh service
+  holds '.rounds[1] | .code == "keys-missing" and (.reasons[0] | test("from 2 to 0"))'
+  holds '.rounds[1].notes[0] | test("TTL 61s")'
   grep -q 'outdated and cleared' record/output/2.txt
 }

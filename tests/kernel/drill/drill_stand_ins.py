@@ -85,27 +85,6 @@ def slow_to_give_up(hosts, timeout):
     threading.Event().wait()
 
 
-def status_log(hosts, _timeout, *, reports_loss=False):
-    """Logs its status whatever happens, and never reconnects."""
-
-    def use_one_connection():
-        with contextlib.suppress(OSError), connect(hosts[0], SHORT) as connection:
-            while True:
-                query(connection)
-                time.sleep(0.05)
-        if reports_loss:
-            print_line("lost the connection", sys.stderr)
-
-    in_background(use_one_connection)
-    for line in itertools.cycle(['{"error": null}', "connecting, timeout 1s"]):
-        print_line(line)
-        time.sleep(0.05)
-
-
-def reporting_status_log(hosts, timeout):
-    status_log(hosts, timeout, reports_loss=True)
-
-
 def cache(hosts, _timeout):
     """Serves from a cache, which it refreshes when it can."""
 
@@ -135,36 +114,6 @@ def no_connect_timeout(hosts, timeout):
         query(connection)
         connection.settimeout(timeout)
         query(connection, b"s")
-
-
-def reconnects_without_timeout(hosts, _timeout):
-    """node-postgres with only a query timeout."""
-    while True:
-        try:
-            with socket.create_connection((hosts[0], PORT)) as connection:
-                query(connection)
-                connection.settimeout(SHORT)
-                while True:
-                    query(connection)
-                    print_line("ok")
-                    time.sleep(0.05)
-        except OSError as error:
-            print_line(error, sys.stderr)
-
-
-def blocks_after_error(hosts, _timeout):
-    """kazoo: reports the loss of its connection, and then waits for a new one without a deadline."""
-    while True:
-        with contextlib.suppress(OSError), connect(hosts[0], SHORT) as connection:
-            query(connection)
-            try:
-                while True:
-                    query(connection)
-                    print_line("ok")
-                    time.sleep(0.05)
-            except OSError as error:
-                print_line(error, sys.stderr)
-        time.sleep(0.05)
 
 
 def no_handshake_timeout(hosts, _timeout):
@@ -286,12 +235,6 @@ def subscriber(hosts, timeout):
         time.sleep(0.05)
 
 
-def worker_and_subscriber(hosts, timeout):
-    in_background(subscriber, hosts, timeout)
-    time.sleep(0.2)
-    work(hosts[0], SHORT)
-
-
 def shipper(hosts, _timeout):
     """A log shipper, which gets no replies."""
     while True:
@@ -354,37 +297,12 @@ def web(hosts, timeout):
     serve_http(handle)
 
 
-def expiring_pool(hosts, _timeout):
-    """httpx with only a connect timeout. Its pool discards a connection that has been idle for 2 s."""
-    pool = queue.LifoQueue()
-
-    def borrow():
-        with contextlib.suppress(queue.Empty):
-            while True:
-                connection, last_use = pool.get_nowait()
-                if time.monotonic() < last_use + 2:
-                    return connection
-                connection.close()
-        return connect(hosts[0], SHORT)
-
-    def handle(_path):
-        connection = borrow()
-        connection.settimeout(None)
-        query(connection)
-        pool.put((connection, time.monotonic()))
-        return 200, "orders"
-
-    serve_http(handle)
-
-
 def degrading(hosts: list[str], _timeout: float | None) -> None:
-    """After its first error, /empty never uses the server again, and /maintenance always redirects."""
+    """After its first error, it always redirects to a maintenance page."""
     pool: queue.LifoQueue[socket.socket] = queue.LifoQueue()
     has_failed = threading.Event()
 
-    def handle(path: str) -> tuple[int, str]:
-        if has_failed.is_set() and path == "/empty":
-            return 200, "[]"
+    def handle(_path: str) -> tuple[int, str]:
         try:
             connection = connect(hosts[0], SHORT) if pool.empty() else pool.get()
             query(connection)

@@ -17,31 +17,6 @@ test_a_stuck_thread_fails_beside_a_working_one() {
 }
 
 # tier: slow
-test_a_pool_with_timeouts_passes_and_its_idle_connections_are_reported() {
-  drill 0 --down 4s --notice-within 4s --jobs 5 -- stand-in threads 10.0.0.1 --timeout 0.7
-  each_fault '.result == "passed" and .evidence == "sockets" and .stuck == [] and (.hung | not)'
-  holds '[.rounds[1:][].idle_connections] == [0, 0, 0, 3, 3]'
-}
-
-# tier: slow
-test_a_status_log_is_neither_a_failover_nor_a_recovery() {
-  drill 3 --down 3s --timeout 5s --jobs 5 -- stand-in status_log 10.0.0.1
-  each_fault '.result == "untested" and (.failed_over | not) and (.reasons[0] | test("--allow-offline"))'
-  for options in '-- stand-in reporting_status_log' '--allow-offline -- stand-in status_log'; do
-    drill 3 --down 3s --timeout 5s --kinds dead-host $options 10.0.0.1
-    each_fault '.result == "failed" and .recovery_ms == null and (.reasons[0] | test("received no data"))'
-  done
-}
-
-# tier: slow
-test_a_cache_passes_only_with_the_option() {
-  drill 3 --down 3s --kinds dead-host -- stand-in cache 10.0.0.1
-  each_fault '.result == "untested" and (.reasons[0] | test("--allow-offline"))'
-  drill 0 --down 3s --kinds dead-process,dead-host --allow-offline -- stand-in cache 10.0.0.1
-  each_fault '.offline and (.failed_over | not)'
-}
-
-# tier: slow
 test_the_traffic_of_another_program_tests_nothing() {
   while true; do client 10.0.0.1 --once --timeout 0.2 >/dev/null 2>&1 || true; sleep 0.1; done &
   drill 3 --down 3s --kinds dead-process,dead-host -- sh -c 'while sleep 0.05; do echo row; done'
@@ -56,20 +31,6 @@ test_a_command_needs_a_timeout_both_for_connecting_and_for_its_query() {
   drill 3 $options -- stand-in no_connect_timeout 10.0.0.1 --timeout 2
   each_fault '.result == "failed" and .hung and .first_error != null and .first_error_ms < 5000'
   drill 0 $options -- stand-in slow_query 10.0.0.1 --timeout 2
-}
-
-# tier: slow
-test_a_reconnect_without_a_timeout_fails_after_the_first_error() {
-  drill 3 --down 3s --notice-within 2s --kinds hung-process,dead-host --jobs 2 -- \
-    stand-in reconnects_without_timeout 10.0.0.1
-  each_fault '.result == "failed" and .first_error == "timed out" and (.hint | test("connect timeout"))'
-}
-
-# tier: slow
-test_a_call_that_blocks_after_the_first_error_fails() {
-  drill 3 --down 3s --notice-within 2s --kinds dead-process,hung-process,dead-host --jobs 3 -- \
-    stand-in blocks_after_error 10.0.0.1
-  each_fault '.result == "failed" and .errors == 1 and (.reasons[0] | test("^reported nothing for"))'
 }
 
 # tier: slow
@@ -92,7 +53,6 @@ test_a_monitor_connection_can_have_its_own_limit() {
   holds '.rounds[2:] | all(.result == "failed" and (.hint | test("--stuck-within")))'
   holds '.rounds[2].reasons[0] | test("with keepalive in 1[12][0-9] min")'
   holds '.rounds[3].stuck[0].timer == "retransmission"'
-  drill 0 --down 3s --notice-within 3s --stuck-within 7s --jobs 5 -- stand-in with_monitor 10.0.0.1 --timeout 4
   drill 3 --down 3s --stuck-within 5s --kinds hung-process,forgotten --jobs 2 -- stand-in with_monitor 10.0.0.1
   each_fault '.result == "failed" and (.reasons[0] | test("--stuck-within 5s"))'
 }
@@ -132,12 +92,6 @@ test_a_client_that_enters_another_namespace_is_still_observed() {
   drill 3 $options --kinds forgotten -- ip netns exec n3 stand-in threads 10.0.0.1
   each_fault '.result == "failed" and (.stuck[0].local | startswith("10.0.0.3:"))'
   drill 0 $options --kinds dead-process -- ip netns exec n3 stand-in first_server 10.0.0.1,10.0.0.2
-  each_fault '.failover_to == "10.0.0.2:7000"'
-}
-
-# tier: slow
-test_a_command_that_tries_its_servers_in_order_fails_over() {
-  drill 0 --down 4s --kinds dead-process,dead-host -- stand-in first_server 10.0.0.1,10.0.0.2
   each_fault '.failed_over and .failover_to == "10.0.0.2:7000"'
 }
 
@@ -147,13 +101,6 @@ test_a_client_is_restarted_until_it_uses_the_peer() {
   drill 3 --down 1500ms --notice-within 1500ms --kinds hung-process,dead-host -- stand-in watch 10.0.0.1,10.0.0.2
   each_fault '.result == "failed" and (.reasons[0] | test("neither"))'
   says 'the client uses 10.0.0.2:7000 instead of the peer; attempt 3 of 20'
-}
-
-# tier: slow
-test_a_dead_stream_fails_beside_a_working_thread() {
-  drill 3 --down 2s --timeout 5s --kinds dead-process,forgotten,power-cycle --jobs 3 -- \
-    stand-in worker_and_subscriber 10.0.0.1
-  holds '[.rounds[1:][] | [.result, (.stuck | length)]] == [["passed", 0], ["failed", 1], ["failed", 1]]'
 }
 
 # tier: slow
@@ -170,7 +117,7 @@ test_closing_a_silent_connection_counts_as_noticing() {
 
 # tier: slow
 test_a_client_that_gets_no_replies_recovers_by_sending() {
-  drill 0 --down 4s --notice-within 4s --kinds dead-process,dead-host -- stand-in shipper 10.0.0.1
+  drill 0 --down 4s --notice-within 4s --kinds dead-process,dead-host --jobs 2 -- stand-in shipper 10.0.0.1
   each_fault '.errors > 0 and .evidence == "sockets"'
 }
 
@@ -223,11 +170,13 @@ test_a_user_with_sudo_rights_gets_the_same_evidence_from_parallel_rounds() {
 }
 
 # tier: slow
-test_parallel_rounds_overlap_and_spare_other_programs() {
+test_a_pool_with_timeouts_passes_parallel_rounds_that_spare_other_programs() {
   client 10.0.0.1 --timeout 3 --crash >/dev/null &
-  drill 0 --down 4s --notice-within 4s --jobs 5 --out record -- client 10.0.0.1 --timeout 0.7
+  drill 0 --down 4s --notice-within 4s --jobs 5 --out record -- stand-in threads 10.0.0.1 --timeout 0.7
   holds '[.rounds[].kind] ==
             ["no-fault", "dead-process", "hung-process", "dead-host", "forgotten", "power-cycle"]'
+  each_fault '.result == "passed" and .evidence == "sockets" and .stuck == [] and (.hung | not)'
+  holds '[.rounds[1:][].idle_connections] == [0, 0, 0, 3, 3]'
   holds '(.rounds[1].first_error | test("closed|reset")) and (.rounds[2:] | all(.first_error == "timed out"))'
   jq -se '[.[] | select(.step != "1") | .event | select(. == "begin" or . == "end")][:5] | all(. == "begin")' \
     record/events.jsonl

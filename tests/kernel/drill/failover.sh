@@ -11,33 +11,34 @@ test_a_pinned_client_is_down_throughout_and_one_that_moves_passes() {
   holds '[.rounds[1, 2, 3, 5]] | all(.down_throughout and .reasons == ["was down throughout the fault (--max-gap 3s)"])'
   holds '.rounds[4] | .result == "passed" and (.down_throughout | not)'
 
-  drill 0 $options --max-gap 3s -- stand-in busy 10.0.0.1,10.0.0.2
-  each_fault '.errors > 0 and .moved_to == "10.0.0.2:7000" and (.down_throughout | not)'
+  playdead drill 10.0.0.1:7000 $options --max-gap 3s --settle 300ms --out record -- \
+    stand-in busy 10.0.0.1,10.0.0.2 >table
+  grep -Eq '^dead-process +([0-9.]+ s +){3}ok, failover ' table
+  grep -q '^drill: passed \[' table
+  jq -s '{rounds: map(select(.event == "round"))}' record/events.jsonl >drill.json
+  holds '[.rounds[] | select(.kind != "no-fault")] |
+    length == 5 and all(.errors > 0 and .moved_to == "10.0.0.2:7000" and (.down_throughout | not))'
 }
 
-test_without_the_limit_the_table_tells_an_outage_from_a_failover() {
-  options='10.0.0.1:7000 --down 3s --notice-within 3s --settle 300ms --kinds dead-process'
-  playdead drill $options -- client 10.0.0.1 >table
+# tier: slow
+test_without_the_limit_the_table_shows_an_outage() {
+  playdead drill 10.0.0.1:7000 --down 3s --notice-within 3s --settle 300ms --kinds dead-process -- \
+    client 10.0.0.1 >table
   grep -Eq '^dead-process +([0-9.]+ s +){3}ok, down throughout ' table
   grep -q '^drill: passed.*--max-gap' table
   [ "$(wc -L <table)" -le 100 ]
-  playdead drill ${options/notice-within/max-gap} -- stand-in busy 10.0.0.1,10.0.0.2 >table
-  grep -Eq '^dead-process +([0-9.]+ s +){3}ok, failover ' table
-  grep -q '^drill: passed \[' table
 }
 
-# tier: slow
-test_a_service_must_answer_without_its_optional_cache() {
-  service='--down 3s --max-gap 3s --kinds dead-process --request http://localhost:8000'
-  drill 3 $service/orders -- stand-in web 10.0.0.1
+test_a_service_that_needs_its_optional_cache_exceeds_the_limit() {
+  drill 3 --down 3s --max-gap 3s --kinds dead-process --request http://localhost:8000/orders -- stand-in web 10.0.0.1
   each_fault '.result == "failed" and .down_throughout'
-  drill 0 $service/lenient --allow-offline -- stand-in web 10.0.0.1
 }
 
 # tier: slow
-test_a_status_log_does_not_close_the_gap() {
-  drill 3 --down 3s --max-gap 2s --kinds dead-process -- sh -c 'stand-in cache 10.0.0.1 & client 10.0.0.1'
-  each_fault '.result == "untested" and .errors > 0 and (.reasons[0] | test("--allow-offline"))'
+test_a_service_may_answer_without_its_optional_cache() {
+  drill 0 --down 3s --max-gap 3s --kinds dead-process --request http://localhost:8000/lenient --allow-offline -- \
+    stand-in web 10.0.0.1
+  each_fault '.offline and (.failed_over | not)'
 }
 
 # tier: slow

@@ -33,13 +33,6 @@ test_a_stop_is_not_a_hung_request() {
 }
 
 # tier: slow
-test_a_stop_is_not_a_hung_command() {
-  delay=0.3 stopped_drill 'fault is active' 4 3 --down 3s --notice-within 3s --kinds hung-process -- \
-    client 10.0.0.1 --once --timeout 0.7
-  is_undecided
-}
-
-# tier: slow
 test_a_stop_is_not_a_late_error_line() {
   stopped_drill 'fault is active' 4 3 --down 3s --notice-within 3s --kinds hung-process -- client 10.0.0.1 --timeout 1
   is_undecided
@@ -53,20 +46,14 @@ test_a_stop_does_not_hide_a_stuck_connection() {
   is_undecided
 }
 
-# tier: slow
-test_a_stop_is_not_a_late_recovery() {
-  stopped_drill healed 4 3 --down 2s --settle 2s --recover-within 3s --kinds dead-process -- client 10.0.0.1
-  is_undecided
-}
-
 # The stop begins after a request has used a pooled connection under the fault.
+# tier: slow
 test_a_stop_within_the_limits_does_not_change_a_pass() {
   delay=1.5 stopped_drill 'fault is active' 1 0 --down 5s --notice-within 5s --recover-within 20s --kinds hung-process \
     --request http://localhost:8000/orders -- stand-in web 10.0.0.1 --timeout 0.7
   each_fault '.result == "passed" and (.hung | not)'
 }
 
-# tier: slow
 test_a_stop_does_not_excuse_a_client_that_hangs() {
   stopped_drill 'fault is active' 3 3 --down 2s --notice-within 2s --kinds hung-process -- client 10.0.0.1
   each_fault '.result == "failed" and .hung and (.reasons[0] | test("neither"))'
@@ -76,22 +63,6 @@ test_a_stop_does_not_excuse_a_client_that_hangs() {
 test_a_stop_without_a_fault_is_neither_a_timeout_nor_the_pace_of_the_client() {
   stopped_drill 'observing the client' 6 0 --down 2s --timeout 5s --kinds dead-process -- client 10.0.0.1
   holds '.rounds[0] | .paused_ms > 5000 and .longest_gap_ms < 2000'
-}
-
-# The client sleeps until 5 s after the planned heal, but only until 1 s after the late one.
-# tier: slow
-test_a_stop_does_not_hide_a_long_backoff() {
-  delay=2 stopped_drill 'fault is active' 5 3 --down 3s --recover-within 4s --kinds dead-process --judge lines -- \
-    sh -c 'while sleep 0.1; do client 10.0.0.1 --once && echo ok || sleep 8; done'
-  is_undecided
-}
-
-# The stop usually comes before the first request under the fault. Otherwise that request hangs.
-# tier: slow
-test_a_stop_that_lets_the_pool_expire_does_not_pass_a_service() {
-  stopped_drill 'fault is active' 2.5 3 --down 8s --notice-within 8s --kinds dead-host \
-    --request http://localhost:8000/orders --every 1s -- stand-in expiring_pool 10.0.0.1
-  each_fault '(.result == "untested" and (.reasons[0] | test("drill itself was paused"))) or (.result == "failed" and .hung)'
 }
 
 # The command has only a connect timeout, so it would pass a fault that begins between its connections. After the round

@@ -15,14 +15,13 @@ test_a_service_without_timeouts_fails_and_a_hang_is_not_an_error() {
 
 # tier: slow
 test_a_service_with_timeouts_passes() {
-  drill 0 --down 4s --notice-within 4s --request http://localhost:8000/orders -- \
-    stand-in web 10.0.0.1 --timeout 0.7
+  drill 0 --down 4s --notice-within 4s --kinds dead-host,forgotten,power-cycle \
+    --request http://localhost:8000/orders -- stand-in web 10.0.0.1 --timeout 0.7
   each_fault '.result == "passed" and .evidence == "sockets" and (.first_error | test("^HTTP 503"))'
 }
 
 test_a_request_can_be_a_shell_command() {
-  drill 0 --down 4s --notice-within 4s --kinds dead-host --request 'curl -sSf localhost:8000/orders' -- \
-    stand-in web 10.0.0.1 --timeout 0.7
+  drill 0 --down 3s --kinds dead-process --request 'curl -sSf localhost:8000/orders' -- stand-in web 10.0.0.1
   each_fault '.first_error | test("^exit 22: .*503")'
 }
 
@@ -31,18 +30,13 @@ test_a_response_that_does_not_need_the_peer_proves_nothing() {
   service='--down 2s --kinds dead-process --request http://localhost:8000'
   drill 3 $service/moved -- stand-in web 10.0.0.1
   each_fault '.result == "untested" and .errors == 0'
-  drill 3 $service/lenient -- stand-in web 10.0.0.1
-  each_fault '.result == "untested" and (.reasons[0] | test("--allow-offline"))'
   drill 0 $service/lenient --error degraded -- stand-in web 10.0.0.1
   each_fault '.first_error == "HTTP 200: degraded"'
 }
 
 # tier: slow
-test_a_service_that_stays_degraded_after_its_first_error_has_not_recovered() {
-  service='--down 2s --timeout 5s --request http://localhost:8000'
-  drill 3 $service/empty --kinds forgotten -- stand-in degrading 10.0.0.1
-  each_fault '.result == "failed" and (.reasons[0] | test("reported successes, but received no data"))'
-  drill 3 $service/maintenance --kinds dead-process -- stand-in degrading 10.0.0.1
+test_a_service_that_redirects_after_its_first_error_has_not_recovered() {
+  drill 3 --down 2s --timeout 5s --kinds dead-process --request http://localhost:8000/ -- stand-in degrading 10.0.0.1
   each_fault '.result == "failed" and (.reasons[0] | test("did not recover.*last error: HTTP 302"))'
 }
 

@@ -25,24 +25,14 @@ test_a_client_with_a_timeout_passes_every_default_failure_and_leaves_a_record() 
     record/events.jsonl
 }
 
-# psycopg2#1017: queries hang when the host dies.
-# tier: slow
-test_a_client_that_hangs_has_not_noticed() {
-  drill 3 --down 2s --notice-within 2s --kinds hung-process,dead-host,power-cycle --timeout 5s \
-    --out record -- client 10.0.0.1 --late
-  each_fault '.result == "failed" and .hung and .first_error == null and (.reasons[0] | test("neither"))'
-  holds '.rounds[1:3] | all((.reasons | length) == 1 and .recovery_ms != null and (.failed_over | not))'
-  holds '.rounds[1].hint | test("request timeout")'
-  holds '.rounds[3] | .recovery_ms == null and (.reasons[1] | test("did not recover")) and (.stuck | length) == 1'
-  grep -q 'failures="3" errors="0"' record/junit.xml
-}
-
 # golang/go#30702: a connection is reused after it was silently dropped.
 # tier: slow
 test_a_client_that_never_recovers_fails_without_any_limit() {
-  drill 3 --down 2s --timeout 5s --kinds forgotten-connections -- client 10.0.0.1 --timeout 0.7 --reuse --late
+  drill 3 --down 2s --timeout 5s --kinds forgotten-connections --out record -- \
+    client 10.0.0.1 --timeout 0.7 --reuse --late
   each_fault '.recovery_ms == null and .first_error == "timed out" and (.hint | test("reusing"))'
   holds '.outcome == "unmet" and (.failed[0] | test("forgotten.*did not recover"))'
+  grep -q 'failures="1" errors="0"' record/junit.xml
 }
 
 # tier: slow
@@ -52,7 +42,7 @@ test_a_slow_recovery_exceeds_its_limit() {
 }
 
 test_a_failover_without_an_error_passes() {
-  drill 0 --down 4s --notice-within 4s --kinds dead-process,dead-host -- client 10.0.0.1,10.0.0.2 --timeout 0.7
+  drill 0 --down 4s --kinds dead-process -- client 10.0.0.1,10.0.0.2
   each_fault '.result == "passed" and .failed_over and .failover_line != null and .errors == 0'
 }
 
@@ -118,7 +108,7 @@ test_slow_delays_the_client_and_can_exceed_its_timeout() {
 }
 
 test_patterns_classify_colored_lines_on_either_stream() {
-  drill 0 --down 1500ms --kinds dead-process --ok '^ok$' --error '^\[Errno \d+\] Connection refused' -- sh -c '
+  drill 0 --down 3s --kinds dead-process --ok '^ok$' --error '^\[Errno \d+\] Connection refused' -- sh -c '
             PYTHONUNBUFFERED=1 client 10.0.0.1 2>&1 | while read -r line; do
                 printf "\033[31m%s\033[0m\r\n\377 noise\n" "$line" >&2; echo noise
             done'

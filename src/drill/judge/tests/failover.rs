@@ -100,7 +100,9 @@ fn a_client_of_another_member_is_untested_although_the_election_disturbs_it() {
         let working = Case::empty(DeadProcess).lines(0..2000).flow(Received, server, 0..2000);
         working.error(3000).lines(4000..END).flow(Received, server, 4000..END)
     };
-    assert_is(&of(OTHER).judge(), Untested, "did not use the peer before the fault, but 10.0.0.2:7000");
+    let report = of(OTHER).judge();
+    assert_is(&report, Untested, "did not use the peer before the fault, but 10.0.0.2:7000");
+    assert_eq!(report.errors, 1);
     assert_is(&of(OTHER).operation(2100, Some(8000)).judge(), Untested, "did not use the peer");
     // It has an idle connection to every member, and reconnects in the background.
     assert_is(&of(OTHER).flow(Sent, PEER, 0..1).flow(Sent, PEER, 2100..END).judge(), Untested, "did not use");

@@ -1,10 +1,11 @@
 //! Clients whose output agrees with their traffic.
 
-use super::case::{Case, END, assert_fails, ms};
+use super::case::Tcp::{Reply, Request};
+use super::case::{Case, END, assert_fails, assert_hint, assert_is, ms};
 use crate::drill::judge::Observed;
 use crate::drill::spec::DrillKind::{DeadHost, DeadProcess, Forgotten, HungProcess, PowerCycle, Slow};
 use crate::inject::Cause;
-use crate::record::RoundResult::{Passed, Untested};
+use crate::record::RoundResult::{Failed, Passed, Untested};
 
 #[test]
 fn times_count_from_the_injection_and_from_the_heal() {
@@ -35,9 +36,19 @@ fn a_client_that_waits_for_the_heal_has_not_noticed() {
         let report = hanging(kind).judge();
         assert_fails(&report, "neither reported an error nor failed over");
         assert!(report.hint.as_ref().unwrap().contains(hint) && !report.failed_over, "{report:#?}");
+        assert!(report.hung && report.first_error.is_none() && report.recovery_ms.is_some(), "{report:#?}");
+        assert_hint(&report, "request timeout");
     }
     assert_fails(&Case::reading(DeadHost).ok(2000..8000).ok(12_001..END).judge(), "neither");
     assert_fails(&Case::reading(PowerCycle).error(12_100).ok(12_200..END).judge(), "first error after 10.10 s");
+}
+
+#[test]
+fn a_client_that_waits_through_a_power_cycle_has_neither_noticed_nor_recovered() {
+    let report = Case::requesting(PowerCycle).connection(&[(100, Request), (110, Reply), (2100, Request)]).judge();
+    assert_is(&report, Failed, "neither");
+    assert!(report.reasons[1].contains("did not recover") && report.hung, "{report:#?}");
+    assert_eq!((report.first_error, report.recovery_ms, report.stuck.len()), (None, None, 1));
 }
 
 #[test]

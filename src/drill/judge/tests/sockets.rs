@@ -2,7 +2,7 @@
 
 use super::case::Tcp::{BareAck, Both, Close, Reply, Request, Write};
 use super::case::{Case, END, OTHER, PEER, Tcp, assert_fails, assert_is, ms};
-use crate::drill::spec::DrillKind::{self, DeadHost, Forgotten, HungProcess, PowerCycle};
+use crate::drill::spec::DrillKind::{self, DeadHost, DeadProcess, Forgotten, HungProcess, PowerCycle};
 use crate::inject::Flow::{Delivered, Received, Sent};
 use crate::record::EvidenceKind;
 use crate::record::RoundResult::{Failed, Passed, Untested};
@@ -140,6 +140,33 @@ fn a_failover_needs_data_from_another_server() {
 }
 
 #[test]
+fn a_status_log_is_neither_a_failover_nor_a_recovery() {
+    for kind in [DeadProcess, HungProcess, DeadHost, Forgotten, PowerCycle] {
+        let logging = || Case::requesting(kind).lines(2000..END).without_limits();
+        let report = logging().judge();
+        assert_is(&report, Untested, "--allow-offline");
+        assert!(!report.failed_over, "{report:#?}");
+
+        for case in [logging().error(3000), logging().with(|case| case.limits.allows_offline = true)] {
+            let report = case.judge();
+            assert_fails(&report, "received no data");
+            assert_eq!(report.recovery_ms, None);
+        }
+    }
+}
+
+#[test]
+fn a_cache_passes_only_if_it_may_work_offline() {
+    for kind in [DeadProcess, DeadHost] {
+        let cache = || Case::requesting(kind).lines(2000..END).flow(Received, PEER, 12_100..END);
+        assert_is(&cache().judge(), Untested, "--allow-offline");
+        assert_is(&cache().operation(3000, Some(3010)).judge(), Untested, "--allow-offline");
+        let report = cache().with(|case| case.limits.allows_offline = true).judge();
+        assert_eq!((report.result, report.offline, report.failed_over), (Passed, true, false));
+    }
+}
+
+#[test]
 fn a_failover_needs_the_clients_own_traffic_with_the_peer() {
     let elsewhere = || Case::empty(DeadHost).lines(0..END).flow(Received, OTHER, 0..END);
     assert_is(&elsewhere().judge(), Untested, "matched no traffic of the client; ");
@@ -160,9 +187,13 @@ fn traffic_on_another_port_from_before_the_fault_counts_only_after_a_return_to_t
 #[test]
 fn a_silent_stream_is_stuck_beside_a_working_thread() {
     let stream = |kind, last: &[_]| pool(kind, &[&[(100, Request), (1500, Reply), (1900, Reply)], last].concat());
-    let report = stream(Forgotten, &[]).without_limits().judge();
-    assert_fails(&report, "did not fully recover");
-    assert_eq!(report.idle_connections, 0);
+    for kind in [Forgotten, PowerCycle] {
+        let report = stream(kind, &[]).without_limits().judge();
+        assert_fails(&report, "did not fully recover");
+        assert_eq!((report.idle_connections, report.stuck.len()), (0, 1));
+    }
+    let report = stream(DeadProcess, &[(2100, Close)]).judge();
+    assert_eq!((report.result, report.stuck.len()), (Passed, 0));
     assert_fails(&stream(DeadHost, &[(12_100, Reply)]).judge(), "stayed stuck for at least 10.00 s");
     assert_eq!(stream(PowerCycle, &[(4000, Close)]).judge().result, Passed);
     // A long reply is not a stream.

@@ -22,6 +22,7 @@ fn a_client_that_sends_requests_must_report_within_every_limit() {
         let report = one_error(kind).judge();
         assert_fails(&report, "reported nothing for at least 9.00 s (--notice-within 5s)");
         assert_hint(&report, "its next call blocked");
+        assert_eq!(report.errors, 1);
         assert_fails(&one_error(kind).error(9000).judge(), "reported nothing for 6.00 s");
         assert_eq!(one_error(kind).error(7500).judge().result, Passed);
         assert_eq!(one_error(kind).ok(7500..12_100).judge().result, Passed);
@@ -41,12 +42,15 @@ fn closing_a_connection_is_no_report_of_a_failed_request() {
 
 #[test]
 fn a_reconnect_may_be_slow_while_the_client_keeps_reporting() {
-    for steps in [&[(3100, Connect), (12_050, Reply)][..], &[(3100, Connect), (3110, Request), (12_050, Reply)]] {
-        let report = one_error(DeadHost).connection(steps).judge();
+    let connecting = &[(3100, Connect), (12_050, Reply)][..];
+    let in_handshake = &[(3100, Connect), (3110, Request), (12_050, Reply)][..];
+    for (kind, steps) in [(DeadHost, connecting), (DeadHost, in_handshake), (HungProcess, in_handshake)] {
+        let report = one_error(kind).connection(steps).judge();
+        assert_eq!(report.first_error.as_deref(), Some("error at 3000"));
         assert_fails(&report, "reported nothing");
         assert_hint(&report, "connect timeout");
 
-        let report = one_error(DeadHost).connection(steps).errors(4000..12_000).judge();
+        let report = one_error(kind).connection(steps).errors(4000..12_000).judge();
         assert_eq!(report.result, Passed);
         assert_hint(&report, "assumes that no operation waited");
     }
@@ -82,6 +86,7 @@ fn a_stream_may_stay_silent_while_its_server_is_down() {
         };
         let report = watcher().judge();
         assert_eq!((report.result, report.hung), (Passed, false), "{report:#?}");
+        assert!(report.closed_ms.is_some() && report.down_throughout, "{report:#?}");
 
         // It also sends requests, on a lasting connection or on short ones.
         assert_fails(&watcher().connection(&closed_after(Both)).judge(), "reported nothing");

@@ -12,8 +12,8 @@ use super::layout::{Layout, PRIVATE_PREFIX, Role};
 use super::nodes::Node;
 use super::process::{DYING, Process, wait_until};
 use crate::id::ProcessId;
-use crate::linux::process::output::last_line;
 use crate::linux::process::autogroup::in_lighter_session;
+use crate::linux::process::output::last_line;
 use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool, find_on_path};
 use crate::linux::snapshot::Snapshot;
 

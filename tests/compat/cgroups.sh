@@ -85,8 +85,9 @@ from_template() {
       | if test("@LEVEL@") then range($level; $level + 8) as $each | sub("@LEVEL@"; "\($each)") else . end'
 }
 
-# nft looks up cgroups in /sys, which `ip netns exec` replaces.
-load_rules() { nsenter --net=/run/netns/n1 nft -f -; }
+# nft looks up cgroups in /sys, which `ip netns exec` replaces. From 1.0.9, it rejects the statement with which releases
+# up to 0.6.0 set the source of ICMP errors.
+load_rules() { sed -E 's/ ip6? saddr set @th,[0-9,]+//' | nsenter --net=/run/netns/n1 nft -f -; }
 
 # A scoped fault of the release keeps its cgroup while other faults come and go. Healing it restores the program.
 check_scope() {

@@ -118,7 +118,7 @@ check_unprivileged() {
 
 # The release's rulesets can be listed, renewed and healed. cef9f62 has no keep fault.
 check_faults() {
-  ip netns exec n1 nft -f faults.nft
+  load_rules <faults.nft
   not is_reachable 10.0.0.2
   record status --netns n1 --json
   record renew leased --for 2h --netns n1 --json

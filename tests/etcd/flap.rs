@@ -106,7 +106,7 @@ fn between_edges(document: &Value, samples: &[Sample]) -> [Vec<Result<(), ErrorK
     outcomes
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_machine_and_a_process_come_and_go_and_a_client_sees_each_state_as_that_failure() {
     let lab = Lab::up(1);
     for (what, failure) in
@@ -217,7 +217,7 @@ fn it_ends_with_its_process_with_heal_and_with_its_command() {
     gone();
 }
 
-#[test]
+#[testkit::slow_test]
 fn the_kernel_ends_what_a_stopped_process_does_not() {
     let lab = Lab::up(1);
     let mut child = start(&lab, "dead-host etcd1 --down 3s --up 1ms");
@@ -229,7 +229,7 @@ fn the_kernel_ends_what_a_stopped_process_does_not() {
     child.wait().unwrap();
 }
 
-#[test]
+#[testkit::slow_test]
 fn what_was_missed_is_not_made_up_for() {
     let lab = Lab::up(1);
     let child = start(&lab, "dead-host etcd1 --down 199ms --up 1ms");

@@ -2,8 +2,7 @@
 //! where its rules can be written. The client must not be able to tell them apart: by outcome, by time, by packet.
 //!
 //! A row is a failure and the location of the peer. `scripts/fidelity` runs every row as a test of its own.
-//! `scripts/test` runs a sample. Each tier checks its rows concurrently in one test, because nextest runs each of these
-//! tests alone.
+//! The slow tier checks a sample concurrently in one test, because nextest runs each of these tests alone.
 
 testkit::require_isolation!();
 
@@ -44,12 +43,13 @@ use crate::places::Location;
 const SCOPE: &str = "PLAYDEAD_FIDELITY";
 /// Rows at once: they mostly wait for the kernel's timers, each in up to five sets of namespaces.
 const ROWS_AT_ONCE: usize = 4;
-/// The rows of the quick tier. The slow tier checks the rest of the sample.
-const QUICK_ROWS: [&str; 3] = ["unplugged-segment", "killed-segment", "stopped-segment"];
 /// The rows that the sample also checks with the fallback.
 const SAMPLED_FALLBACK_ROWS: [&str; 3] = ["unplugged-segment", "killed-segment", "killed-filtered-segment"];
-/// The scoped rows of the sample: each kind once, and `dead-process` also on localhost.
-const SAMPLED_SCOPED_ROWS: [&str; 6] = [
+/// The sample's rows besides the fast ones. With a scope, it has each kind once, and `dead-process` also on localhost.
+const SAMPLED_ROWS: [&str; 9] = [
+    "unplugged-segment",
+    "killed-segment",
+    "stopped-segment",
     "scoped-unplugged-segment",
     "scoped-killed-routed",
     "scoped-killed-loopback",
@@ -70,7 +70,7 @@ fn main() -> ExitCode {
     }
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(ROWS_AT_ONCE);
-    let mut trials = if scope.is_empty() { sampled_rows(level) } else { all_rows(level) };
+    let mut trials = if scope.is_empty() { vec![sample(level)] } else { all_rows(level) };
     // The mutations edit rules that the fallback does not have.
     if level == Level::Full {
         trials.push(Trial::test(Tier::Slow.test_name("mutations"), || check_all(mutation::ALL, Mutation::check)));
@@ -82,32 +82,23 @@ fn main() -> ExitCode {
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
-fn sampled_rows(level: Level) -> Vec<Trial> {
-    let mut quick = Vec::new();
-    let mut slow = Vec::new();
+fn sample(level: Level) -> Trial {
+    let mut sampled = Vec::new();
     for (failure, location) in rows(level) {
-        let row = failure.row(location);
-        if QUICK_ROWS.contains(&row.as_str()) {
-            quick.push((failure, location, level));
-        } else if failure.fast || SAMPLED_SCOPED_ROWS.contains(&row.as_str()) {
-            slow.push((failure, location, level));
+        if failure.fast || SAMPLED_ROWS.contains(&failure.row(location).as_str()) {
+            sampled.push((failure, location, level));
         }
     }
-    assert_eq!(quick.len(), QUICK_ROWS.len(), "a quick row does not exist");
 
     if level == Level::Full {
         for (failure, location) in rows(Level::Fallback) {
             if SAMPLED_FALLBACK_ROWS.contains(&failure.row(location).as_str()) {
-                slow.push((failure, location, Level::Fallback));
+                sampled.push((failure, location, Level::Fallback));
             }
         }
     }
-    vec![sample(Tier::Quick, quick), sample(Tier::Slow, slow)]
-}
-
-fn sample(tier: Tier, rows: Vec<(&'static Failure, Location, Level)>) -> Trial {
-    Trial::test(tier.test_name("sampled-rows"), move || {
-        check_all(&rows, |&(failure, location, level)| row::check(failure, location, level))
+    Trial::test(Tier::Slow.test_name("sampled-rows"), move || {
+        check_all(&sampled, |&(failure, location, level)| row::check(failure, location, level))
     })
 }
 

@@ -10,7 +10,7 @@ use testkit::net::view::{BRIEF, assert_alike, assert_met, assert_only, by};
 use testkit::net::{At, PORT, Segment, other_port, port_fault};
 
 /// kubernetes#5589, etcd#10816, #10832: a frozen leader.
-#[test]
+#[testkit::slow_test]
 fn a_hung_process_is_one_that_was_stopped() {
     // A request that crosses the fault is acknowledged only when it is sent again.
     let look = BRIEF * 2;

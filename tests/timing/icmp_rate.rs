@@ -7,7 +7,7 @@ use testkit::net::{At, PORT, Segment, port_fault, targets};
 
 /// The kernel limits the ICMP errors that it sends to one host, and so must whatever sends them in its stead. What one
 /// client draws must not be taken from another.
-#[test]
+#[testkit::slow_test]
 fn a_burst_of_datagrams_draws_as_many_errors_as_from_a_killed_process() {
     let count = |segment: &Segment, target: SocketAddr, from: &str| {
         let burst = || {

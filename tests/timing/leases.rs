@@ -12,7 +12,7 @@ fn is_answered(socket: &UdpSocket) -> bool {
 }
 
 /// chaosblade#702: the timeout did not fire. xk6-disruptor#295, litmus#2359, netavark#1223: the tool was gone.
-#[test]
+#[testkit::slow_test]
 fn a_lease_ends_by_itself_with_no_playdead_left() {
     concurrently(
         [(At::Client, false), (At::Peer, false), (At::Switch, false), (At::Client, true)],

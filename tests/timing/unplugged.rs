@@ -13,7 +13,7 @@ use testkit::net::view::{BRIEF, assert_alike, assert_met, assert_only, by};
 use testkit::net::{At, Segment, host_fault, targets};
 
 /// nextest runs each timing test alone, so these cases, which mostly wait, run concurrently in one test.
-#[test]
+#[testkit::slow_test]
 fn dead_host_has_the_timers_of_an_unplugged_machine() {
     thread::scope(|scope| {
         scope.spawn(connects_time_out_and_syns_go_out_as_for_an_unplugged_machine);

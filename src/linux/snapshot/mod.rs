@@ -134,7 +134,7 @@ impl<'a> Snapshot<'a> {
 
     /// Pings the hosts to count the routers on the way. Only this and [`resolve_neighbours`](Self::resolve_neighbours)
     /// send packets.
-    pub(crate) fn hop_counts(&self, hosts: &[IpAddr], timeout: Duration) -> Result<HopCounts> {
+    pub fn hop_counts(&self, hosts: &[IpAddr], timeout: Duration) -> Result<HopCounts> {
         self.source.hop_counts(hosts, timeout)
     }
 

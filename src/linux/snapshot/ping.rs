@@ -128,11 +128,4 @@ mod tests {
     fn hops_are_what_is_missing_to_the_next_value_that_systems_send_with() {
         assert_eq!([64, 63, 120, 128, 250, 255].map(hops_of), [0, 1, 8, 0, 5, 0]);
     }
-
-    #[test]
-    fn this_host_is_no_router_away() {
-        let hosts: [IpAddr; 2] = ["127.0.0.1".parse().unwrap(), "::1".parse().unwrap()];
-        let found = hops(&NetNs::current().unwrap(), &hosts, Duration::from_secs(2)).unwrap();
-        assert_eq!(found, hosts.map(|host| (host, 0)).into());
-    }
 }

@@ -230,7 +230,7 @@ commands_that_start_at_the_same_time_all_run() {
   for fault in "dead-host 10.0.0.2 --netns n1" "partition n1 n2 --nodes nodes.toml" "dead-host 10.0.0.2 --netns n1 --at"; do
     for _ in 1 2 3; do
       at=
-      [[ $fault != *--at ]] || at=$(date -u -d '1 second' +%FT%T.%NZ)
+      [[ $fault != *--at ]] || at=$(date -u -d '3 seconds' +%FT%T.%NZ)
       for id in a b c d; do start $id $fault $at; done
       for id in a b c d; do runs $id; done
       is_intact

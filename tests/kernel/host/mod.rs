@@ -2,4 +2,5 @@
 
 mod all_addresses;
 mod devices;
+mod distance;
 mod gateway;

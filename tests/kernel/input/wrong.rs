@@ -245,8 +245,7 @@ fn only_a_command_that_lost_sudo_privileges_suggests_privileged() {
 fn a_missing_lab_is_reported_with_the_command_that_creates_it() {
     let run = |line: &str| playdead().args(words(line)).output().unwrap();
     assert_refused(&run("lab kill etcd1"), 1, "run `playdead lab up`", "lab kill");
-    for (line, expected) in
-        [("lab status", "`playdead lab up`"), ("lab down --lab lab", "lab \"lab\" does not exist")]
+    for (line, expected) in [("lab status", "`playdead lab up`"), ("lab down --lab lab", "lab \"lab\" does not exist")]
     {
         let output = run(line);
         assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");

@@ -54,6 +54,7 @@ test_a_command_that_exits_before_the_injection_has_tested_nothing() {
   has_no_rules
 }
 
+# tier: slow
 test_a_signal_cancels_the_injection_even_if_the_command_ignores_it() {
   ends 0 playdead $fault --after 2s -- bash -c '. ./phases; trap "" TERM; kill $PPID; sleep 2.5; answers'
   says "nothing was tested"

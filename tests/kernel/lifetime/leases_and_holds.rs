@@ -369,7 +369,7 @@ fn if_the_command_of_then_fails_nothing_stays() {
     assert_eq!(alone.ruleset(), "");
 }
 
-#[test]
+#[testkit::slow_test]
 fn what_has_expired_is_shown_and_goes_with_the_next_fault() {
     let alone = Alone::new();
     for name in ["one", "two"] {
@@ -428,7 +428,7 @@ fn an_answer_that_is_lost_is_not_taken_for_a_failure() {
 }
 
 /// So that any engine can cut many machines at once.
-#[test]
+#[testkit::slow_test]
 fn a_fault_begins_at_its_moment_and_its_lease_counts_from_then_on() {
     let alone = Alone::new();
     let date = |when: &str| run("date", &["-u", "-d", when, "+%FT%T.%NZ"]).trim().to_owned();

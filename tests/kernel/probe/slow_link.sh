@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # `playdead probe` over a link whose round trip is longer than the interval between the probe's requests.
 
+# tier: slow
 test_a_stopped_process_acknowledges_the_last_request() {
   link client peer
   daemon /run/http-8080.log ip netns exec peer python3 -m http.server --bind 10.0.0.2 8080

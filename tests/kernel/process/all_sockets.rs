@@ -114,7 +114,7 @@ fn a_slow_reader_gets_all_that_a_dead_process_had_written() {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_connection_that_is_newer_than_the_plan_also_gets_all_that_was_written() {
     let segment = Segment::new();
     let mut server = segment.serve();

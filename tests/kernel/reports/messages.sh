@@ -79,6 +79,7 @@ test_errors_do_not_suggest_what_cannot_work() {
   says 'output: start 1000 ' ' … ' ' 2000 advice'
 }
 
+# tier: slow
 test_a_wait_reports_the_error_of_its_last_complete_attempt() {
   hosts 1
   nodes 1

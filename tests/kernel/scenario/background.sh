@@ -76,6 +76,7 @@ test_a_command_that_must_keep_running_fails_by_any_exit() {
   says "keeps-running needs background"
 }
 
+# tier: slow
 test_a_strict_command_with_any_exit_must_exit() {
   ends 0 scenario "$(background 'sleep 987' 'any-exit = true, within = "3s"')"
   ends 3 playdead run scenario.toml --strict

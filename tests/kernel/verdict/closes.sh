@@ -44,6 +44,7 @@ test_a_close_after_reading_eof_counts() {
   each_view late_reader
 }
 
+# tier: slow
 test_a_subscriber_that_exits_at_the_close_counts() {
   ip link set lo up
   daemon redis.log redis-server --port 6379 --save ''

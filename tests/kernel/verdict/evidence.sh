@@ -28,6 +28,7 @@ test_replacing_its_own_fault_does_not_hide_an_earlier_flush() {
   ask '{"do":"outcome","key":"replaced","heal":true}' '.verdict == "tested"'
 }
 
+# tier: slow
 test_a_lease_that_was_cut_short_does_not_pass_after_its_planned_end() {
   open_session
   inject short 4s

@@ -136,6 +136,7 @@ test_hush_needs_a_server_that_stopped() {
   ends 0 playdead heal --netns n2
 }
 
+# tier: slow
 test_an_expired_fault_fails_even_after_another_injection() {
   inject --for 1s
   request

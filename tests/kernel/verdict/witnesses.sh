@@ -237,6 +237,7 @@ test_a_probe_counts() {
   each_view probe
 }
 
+# tier: slow
 test_a_flap_keeps_the_evidence_of_its_first_phase() {
   client_and_server
   hold flap dead-host 10.0.0.2:80 --netns n1 --down 1s --up 100ms

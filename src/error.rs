@@ -34,7 +34,7 @@ impl Missing {
         Self { clauses: vec![Clause { text: problem.into(), is_sudo_remedy: false, is_root_remedy: false }] }
     }
 
-    /// Adds the remedy "use sudo", for a user who is known not to be root. Otherwise, use `linux::process::remedy`.
+    /// Adds the remedy "use sudo", for a user who is known not to be root. Otherwise, use `linux::remedy`.
     pub(crate) fn use_sudo(self) -> Self {
         self.use_sudo_with("")
     }

@@ -8,7 +8,8 @@ use crate::cluster::{Cluster, Node};
 use crate::error::{NotRunning, is_of};
 use crate::fault::PeerSpec;
 use crate::linux::netns::NetNs;
-use crate::linux::process::privilege::{has_dropped_sudo, has_no_new_privs};
+use crate::linux::process::privilege::has_dropped_sudo;
+use crate::linux::rights::has_no_new_privs;
 use crate::ops::{Credentials, Executor, SearchSelector, TargetSelector, peer_roles};
 use crate::session::sudo::{self, RootSession};
 

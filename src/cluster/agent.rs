@@ -12,7 +12,7 @@ use super::resolve::{Cluster, OtherNames};
 use super::source::lab_nodes;
 use crate::fault::joined;
 use crate::lab::{self, Made};
-use crate::linux::process::remedy;
+use crate::linux::remedy;
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -13,7 +13,8 @@ use anyhow::bail;
 use nix::unistd::{geteuid, getuid};
 use serde::{Deserialize, Serialize};
 
-use crate::linux::process::privilege::{in_own_session, is_started_for_other_user};
+use crate::linux::process::privilege::in_own_session;
+use crate::linux::rights::is_started_for_other_user;
 
 /// Runs `$command` and kills its process group at EOF on stdin, which occurs when the connection closes. Stdin is
 /// duplicated to descriptor 3 because background jobs inherit every descriptor except stdin. [`script`] wraps this in

@@ -13,7 +13,7 @@ use super::layout::{Layout, Role, Segment};
 use super::nodes::{self, Node};
 use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::{NAMES, NetNs};
-use crate::linux::process::remedy;
+use crate::linux::remedy;
 use crate::linux::sysctl;
 
 /// The name of the bridge in the switch's namespace; its ports are named after the nodes behind them.

@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow, bail};
 
 use super::layout::{self, DEFAULT_NAME, Layout, MOST_MEMBERS, PRIVATE_PREFIX, Role};
 use crate::linux::netns::{ETC, NetNs};
-use crate::linux::process::remedy;
+use crate::linux::remedy;
 
 /// Contains a directory `LAB/NODE` for each etcd node, with `data`, `command` and `log`.
 const FILES: &str = "/var/lib/playdead";

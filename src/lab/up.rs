@@ -11,8 +11,8 @@ use super::layout::Layout;
 use super::nodes::Node;
 use super::process::Process;
 use super::{build, down, etcd};
-use crate::linux::process::remedy;
-use crate::linux::process::rights::{Capability, Rights};
+use crate::linux::remedy;
+use crate::linux::rights::{Capability, Rights};
 
 /// The options for a new lab.
 #[derive(Debug)]

@@ -7,10 +7,13 @@ pub mod net;
 pub mod netlink;
 pub mod netns;
 pub mod process;
+pub(crate) mod remedy;
+pub mod rights;
 pub mod snapshot;
 pub mod sysctl;
 pub mod thread;
 pub mod timer;
+pub(crate) mod xtables;
 
 use std::io;
 use std::net::IpAddr;

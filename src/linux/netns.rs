@@ -17,8 +17,8 @@ use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
 use serde::{Deserialize, Serialize};
 
 use super::file;
-use super::process::remedy;
-use super::process::rights::Capability;
+use super::remedy;
+use super::rights::Capability;
 use super::thread::on_own_thread;
 use crate::error::{Missing, NotRunning};
 use crate::id::{NetnsId, ProcessId};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 
 use super::netns::NetNs;
-use super::process::remedy;
+use super::remedy;
 
 /// Sets `net.*` settings in the namespace; keys are paths below `/proc/sys/net`, as in `ipv4/ip_forward`.
 /// What `/proc/sys/net` shows depends on the thread that opens it.

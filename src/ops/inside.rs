@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::targets::{TargetSelector, Targets};
 use crate::cluster::Cluster;
 use crate::linux::netns::{NetNs, NetNsLocator};
-use crate::linux::process::rights::{Capability, Rights};
+use crate::linux::rights::{Capability, Rights};
 
 /// A local target. This is only a description, so holding it gives no access to the namespace.
 #[derive(Debug, Clone, Serialize, Deserialize)]

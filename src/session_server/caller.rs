@@ -14,7 +14,8 @@ use crate::inject::NetnsSelector;
 use crate::linux::container::engine_proxy;
 use crate::linux::container::{self, EngineEnvironment};
 use crate::linux::process::caller::restrict_to;
-use crate::linux::process::privilege::{calling_user, is_started_for_other_user, sudo_user};
+use crate::linux::process::privilege::{calling_user, sudo_user};
+use crate::linux::rights::is_started_for_other_user;
 use crate::ops::TargetSelector;
 
 const TRUST_VARIABLE: &str = "PLAYDEAD_TRUST_CLIENT";

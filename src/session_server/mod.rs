@@ -31,7 +31,7 @@ use crate::cluster::{Cluster, HealthQuery, answer_query};
 use crate::error::{Missing, Usage, is_of};
 use crate::inject::{NetnsSelector, NetnsTarget};
 use crate::linux::container::EngineEnvironment;
-use crate::linux::process::privilege::is_started_for_other_user;
+use crate::linux::rights::is_started_for_other_user;
 use crate::linux::timer;
 use crate::ops::{self, EvidenceReport, SearchTargets, TargetSelector, Targets};
 use crate::session::engines::RelayRequest;

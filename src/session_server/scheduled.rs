@@ -12,7 +12,7 @@ use crate::fault::Note;
 use crate::inject::{self, ActiveFault, FaultContext, FaultHandle, LocalBackend, NetnsTarget};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::netns::NetNs;
-use crate::linux::process::remedy;
+use crate::linux::remedy;
 use crate::linux::timer::{self, Timer};
 use crate::ops;
 use crate::session::REPLY_TIMEOUT;

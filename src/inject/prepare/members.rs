@@ -14,7 +14,7 @@ use crate::inject::netns::processes::{self, Processes};
 use crate::inject::netns::{kernel, target::NetnsTarget};
 use crate::inject::scope::MovedServers;
 use crate::linux::netlink::sockets::{Ends, Protocol};
-use crate::linux::process::remedy;
+use crate::linux::remedy;
 use crate::linux::snapshot::Snapshot;
 
 /// Finds the processes of the nodes. Changes nothing.

@@ -14,8 +14,9 @@ use serde_json::Value;
 use super::engine_proxy;
 use super::{DOCKER_DNS, ENGINES, ONLY_USER, engine, is_here, is_not_found, reason, rootless};
 use crate::id::ProcessId;
-use crate::linux::process::privilege::{is_started_for_other_user, sudo_user};
+use crate::linux::process::privilege::sudo_user;
 use crate::linux::process::tool::{ToolError, is_timeout};
+use crate::linux::rights::is_started_for_other_user;
 
 const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/snap/bin";
 

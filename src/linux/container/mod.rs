@@ -31,8 +31,8 @@ use super::netns::NetNs;
 use crate::id::ProcessId;
 
 use super::process::privilege::{Privilege, sudo_user};
-use super::process::remedy;
 use super::process::tool::ToolError;
+use super::remedy;
 use super::thread::lock;
 use crate::error::{Missing, NotRunning, last_line};
 

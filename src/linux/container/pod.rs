@@ -13,8 +13,8 @@ use serde::Deserialize;
 use crate::error::{NotRunning, Usage};
 use crate::id::{NetnsId, ProcessId};
 use crate::linux::netns::NetNs;
-use crate::linux::process::remedy;
-use crate::linux::process::rights::Capability;
+use crate::linux::remedy;
+use crate::linux::rights::Capability;
 
 /// The host's root directory, even if playdead runs in a pod with `hostPID`.
 const MACHINE: &str = "/proc/1/root";

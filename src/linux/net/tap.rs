@@ -24,8 +24,8 @@ use socket2::{Domain, Socket, Type};
 use crate::error::Missing;
 use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::NetNs;
-use crate::linux::process::remedy;
-use crate::linux::process::rights::Capability;
+use crate::linux::remedy;
+use crate::linux::rights::Capability;
 use crate::linux::{is_out_of_resources, reason, set_receive_buffer, set_send_buffer, thread};
 
 /// The length of `struct virtio_net_hdr`.

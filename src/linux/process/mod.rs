@@ -7,8 +7,6 @@ pub mod child;
 pub(crate) mod output;
 pub mod privilege;
 pub(crate) mod pty;
-pub(crate) mod remedy;
-pub mod rights;
 pub(crate) mod settings;
 pub(crate) mod signals;
 pub(crate) mod socket_tags;

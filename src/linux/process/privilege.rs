@@ -10,14 +10,13 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use nix::errno::Errno;
-use nix::sys::prctl::{get_no_new_privs, set_no_new_privs};
+use nix::sys::prctl::set_no_new_privs;
 use nix::sys::signal::{SigHandler, Signal, signal};
 use nix::unistd::{
-    Gid, Uid, User, geteuid, getgrouplist, getppid, getsid, getuid, setfsgid, setfsuid, setgid, setgroups, setsid,
-    setuid,
+    Gid, Uid, User, geteuid, getgrouplist, getppid, getsid, setfsgid, setfsuid, setgid, setgroups, setsid, setuid,
 };
 
-use super::rights::Rights;
+use crate::linux::rights::Rights;
 use crate::linux::thread::on_own_thread;
 
 /// `_LINUX_CAPABILITY_VERSION_3`: sets of 64 bits, in two halves.
@@ -163,23 +162,9 @@ fn set_capabilities(sets: &[u32; 6]) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether `no_new_privs` is set, so that this process and its descendants cannot gain privileges through exec.
-pub fn has_no_new_privs() -> bool {
-    get_no_new_privs().unwrap_or(false)
-}
-
 /// Whether this process was started under sudo but runs as the non-root user who called sudo.
 pub fn has_dropped_sudo() -> bool {
     !geteuid().is_root() && std::env::var("SUDO_UID").is_ok_and(|uid| uid.parse() == Ok(geteuid().as_raw()))
-}
-
-/// Whether sudo, doas or pkexec has started this process for another user. Unlike [`sudo_user`], this also holds in a
-/// user namespace, such as that of an LXC container.
-pub fn is_started_for_other_user() -> bool {
-    let differs = |variable: &str, own: fn() -> String| std::env::var_os(variable).is_some_and(|value| value != *own());
-    let uid = || getuid().to_string();
-    let name = || User::from_uid(getuid()).ok().flatten().map(|user| user.name).unwrap_or_default();
-    differs("SUDO_UID", uid) || differs("PKEXEC_UID", uid) || differs("DOAS_USER", name)
 }
 
 /// The user for whom sudo, doas or pkexec has started this process, if that is known.

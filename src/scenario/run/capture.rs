@@ -14,8 +14,8 @@ use crate::error::Missing;
 use crate::linux::file::open_unlinked;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::output::{contains, last_line};
-use crate::linux::process::rights::Rights;
 use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool};
+use crate::linux::rights::Rights;
 use crate::record::Record;
 use crate::scenario::context::ScenarioContext;
 

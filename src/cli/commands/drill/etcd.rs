@@ -24,8 +24,8 @@ use crate::id::ProcessId;
 use crate::inject::NetnsSelector;
 use crate::lab;
 use crate::linux::process::privilege::Privilege;
-use crate::linux::process::remedy;
-use crate::linux::process::rights::{Capability, Rights};
+use crate::linux::remedy;
+use crate::linux::rights::{Capability, Rights};
 use crate::linux::thread::at_once;
 use crate::ops::{Credentials, Executor, TargetSelector, Targets};
 

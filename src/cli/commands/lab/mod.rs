@@ -18,8 +18,8 @@ use crate::cli::out;
 use crate::cluster;
 use crate::error::{Missing, NOT_EXECUTABLE, NOT_FOUND};
 use crate::lab::{self, DEFAULT_NAME, Layout, Node, Options};
-use crate::linux::process::remedy;
-use crate::linux::process::rights::{Capability, Rights};
+use crate::linux::remedy;
+use crate::linux::rights::{Capability, Rights};
 use crate::linux::thread::at_once;
 
 /// A member without a quorum takes a second to report it; `lab status` does not wait that long.

@@ -10,7 +10,7 @@ use crate::cluster::{Live, Snapshot, View};
 use crate::fault::joined;
 use crate::id::ProcessId;
 use crate::lab::{self, EtcdBinary, EtcdStatus, Node, NodeStatus, Removed};
-use crate::linux::process::remedy;
+use crate::linux::remedy;
 use crate::render::{FORMAT, Rendered, table};
 
 /// The current state of a lab.

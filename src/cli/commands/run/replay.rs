@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use crate::linux::process::privilege::is_started_for_other_user;
+use crate::linux::rights::is_started_for_other_user;
 use crate::mask::mask;
 use crate::session::sudo::command_line;
 use crate::{shell, strict};

@@ -21,8 +21,8 @@ use super::segment;
 use super::segment::Segment;
 use crate::linux::net::veth::Hops;
 use crate::linux::netlink::close::close_in_background;
-use crate::linux::process::remedy;
-use crate::linux::process::rights::Capability;
+use crate::linux::remedy;
+use crate::linux::rights::Capability;
 use crate::linux::set_receive_buffer;
 use crate::nft::{FORGED_MARK, FORGED_TAG};
 

@@ -12,7 +12,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::nft::Nft;
 use crate::linux::netns::NetNs;
-use crate::linux::process::rights::legacy_tables;
+use crate::linux::xtables::legacy_tables;
 use crate::nft::Family;
 use crate::nft::encode::{ChainInfo, parse_chain, request_chains_in, request_rules};
 

@@ -18,8 +18,8 @@ use crate::error::Missing;
 use crate::id::ProcessId;
 use crate::linux::process::caller::may_change;
 use crate::linux::process::child::poll_until;
-use crate::linux::process::remedy;
 use crate::linux::process::{self, socket_tags};
+use crate::linux::remedy;
 
 /// Starts the name of every cgroup of this module.
 pub const PREFIX: &str = "playdead-scope-";

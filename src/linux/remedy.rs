@@ -7,8 +7,7 @@ use std::io;
 
 use nix::unistd::geteuid;
 
-use super::privilege::{has_no_new_privs, is_started_for_other_user};
-use super::rights::{Capability, Rights};
+use super::rights::{Capability, Rights, has_no_new_privs, is_started_for_other_user};
 use crate::error::Missing;
 
 /// The error for an operation that was denied, with the remedy for this process.

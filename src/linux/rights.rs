@@ -1,13 +1,11 @@
-//! Reads the capabilities and limits of this process, and the host's legacy iptables tables.
+//! Reads the capabilities and limits of this process, and how it got them.
 
 use std::fs;
-use std::io::ErrorKind;
 
 use anyhow::{Context, Result};
+use nix::sys::prctl::get_no_new_privs;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use nix::unistd::geteuid;
-
-use crate::linux::netns::NetNs;
+use nix::unistd::{User, geteuid, getuid};
 
 /// A capability, numbered as in `linux/capability.h`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,6 +74,20 @@ impl Rights {
     }
 }
 
+/// Whether `no_new_privs` is set, so that this process and its descendants cannot gain privileges through exec.
+pub fn has_no_new_privs() -> bool {
+    get_no_new_privs().unwrap_or(false)
+}
+
+/// Whether sudo, doas or pkexec has started this process for another user. Unlike `sudo_user`, this also holds in a
+/// user namespace, such as that of an LXC container.
+pub fn is_started_for_other_user() -> bool {
+    let differs = |variable: &str, own: fn() -> String| std::env::var_os(variable).is_some_and(|value| value != *own());
+    let uid = || getuid().to_string();
+    let name = || User::from_uid(getuid()).ok().flatten().map(|user| user.name).unwrap_or_default();
+    differs("SUDO_UID", uid) || differs("PKEXEC_UID", uid) || differs("DOAS_USER", name)
+}
+
 /// Raises `RLIMIT_NOFILE` to the hard limit, because a host may have more namespaces than the usual limit of 1024.
 pub fn allow_more_files() {
     // If this fails, each namespace that cannot be opened is reported later.
@@ -98,27 +110,6 @@ fn mask(status: &str, name: &str) -> u64 {
 /// The initial user namespace maps all IDs to themselves. Only root can give another one such a map.
 fn maps_everybody(map: &str) -> bool {
     map.split_whitespace().eq(["0", "0", "4294967295"])
-}
-
-/// Lists the namespace's legacy xtables tables, such as `ip:nat`, which `nft list` does not show. Returns `None`
-/// without permission, which only the namespace's root has.
-///
-/// # Errors
-/// When the namespace cannot be entered, or `/proc` is not there.
-pub fn legacy_tables(ns: &NetNs) -> Result<Option<Vec<String>>> {
-    ns.run(|| {
-        let mut tables = Vec::new();
-        for protocol in ["ip", "ip6", "arp"] {
-            match fs::read_to_string(format!("/proc/thread-self/net/{protocol}_tables_names")) {
-                Ok(names) => tables.extend(names.lines().map(|name| format!("{protocol}:{name}"))),
-                // The kernel module is not loaded.
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(None),
-                Err(error) => return Err(error).context("cannot list the iptables-legacy tables"),
-            }
-        }
-        Ok(Some(tables))
-    })?
 }
 
 #[cfg(test)]

@@ -304,7 +304,7 @@ fn a_process_fault_of_a590abc7_is_stale_after_a_restart() {
     check("a590abc7", "restart");
 }
 
-#[test]
+#[testkit::slow_test]
 fn servers_that_a590abc7_has_moved_keep_their_cgroups_and_tags_until_they_are_healed() {
     check("a590abc7", "moved");
 }
@@ -324,7 +324,7 @@ fn an_a590abc7_controller_can_use_this_host() {
     check("a590abc7", "host");
 }
 
-#[test]
+#[testkit::slow_test]
 fn this_controller_can_use_an_a590abc7_host() {
     check("a590abc7", "controller");
 }

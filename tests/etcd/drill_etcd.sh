@@ -10,6 +10,7 @@ start_agent() {
   agent=$daemon_pid
 }
 
+# tier: slow
 test_one_command_runs_the_service_in_a_lab_as_the_caller_and_removes_the_lab() {
   sudoers 'ALL ALL=(ALL) NOPASSWD: ALL'
   # A nodes file that is only found does not name the cluster.

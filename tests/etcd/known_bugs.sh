@@ -47,6 +47,7 @@ test_every_shipped_bug_is_listed_and_valid() {
   for check in "${checks[@]}"; do wait "$check"; done
 }
 
+# tier: slow
 test_a_bug_is_reproduced_only_if_its_value_was_observed() {
   plan 'good bad' 'good good'
   ends 0 known_bug ./toy

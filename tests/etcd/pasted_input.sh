@@ -8,6 +8,7 @@ mount -t tmpfs tmpfs /var/lib/playdead
 hosts 1
 playdead lab up --heartbeat-interval 500
 
+# tier: slow
 test_a_role_without_a_port_means_the_ports_of_its_member() {
   becomes leader:etcd --lab lab
   address=10.77.0.1$(leader | tr -d a-z)

@@ -3,6 +3,7 @@
 
 source "$TESTS/kit/src/cluster.sh"
 
+# tier: slow
 test_a_slow_follower_stays_in_its_cluster_and_the_other_members_are_not_delayed() {
   hosts 3
   nodes 3 'check = "etcd"'

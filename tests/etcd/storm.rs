@@ -44,7 +44,7 @@ fn a_storm_has_the_faults_of_its_seed_and_a_quiet_end() {
     assert!(["agent", "etcd1", "etcd2", "etcd3"].iter().all(|node| lab.listed(node).is_empty()));
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_storm_ends_with_its_command() {
     let lab = Lab::up(3);
     let command = lab.file("command", UNTIL_FIRST_FAULT_ENDS);

@@ -65,6 +65,7 @@ test_only_a_step_that_needs_a_quorum_reads() {
 }
 
 # The rules are on the observer and name only the client port, so the member's peer port still answers it.
+# tier: slow
 test_a_member_whose_client_port_fails_for_an_observer_is_silent_for_that_observer() {
   add_host 4
   echo 'nodes.client = { netns = "n4" }' >>nodes.toml

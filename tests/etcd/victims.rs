@@ -8,7 +8,7 @@ fn etcdctl(lab: &Lab, from: &str, words: &str) -> String {
 }
 
 /// A follower gets what is written by a stream that it has opened itself to the leader.
-#[test]
+#[testkit::slow_test]
 fn an_etcd_follower_that_seems_dead_gets_none_of_the_later_writes() {
     let lab = Lab::up(3);
     let seen = lab.wait_until_healthy();

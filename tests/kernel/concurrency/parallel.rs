@@ -69,7 +69,7 @@ fn fifty_distinct_faults_at_once_are_all_told_and_all_there() {
     println!("{} x 50 distinct faults and their heals at once: 0 failed, 0 lost", rounds(2));
 }
 
-#[test]
+#[testkit::slow_test]
 fn of_fifty_different_faults_with_one_name_exactly_one_wins() {
     let segment = Segment::new();
     for _ in 0..rounds(2) {

@@ -20,6 +20,7 @@ test_a_service_with_timeouts_passes() {
   each_fault '.result == "passed" and .evidence == "sockets" and (.first_error | test("^HTTP 503"))'
 }
 
+# tier: slow
 test_a_request_can_be_a_shell_command() {
   drill 0 --down 3s --kinds dead-process --request 'curl -sSf localhost:8000/orders' -- stand-in web 10.0.0.1
   each_fault '.first_error | test("^exit 22: .*503")'

@@ -84,6 +84,7 @@ test_processes_fail_beside_cilium() {
   processes_fail_beside cilium
 }
 
+# tier: slow
 test_processes_fail_beside_rules_that_replace_the_whole_mark() {
   processes_fail_beside connmark
 }

@@ -169,6 +169,7 @@ test_a_restart_stops_each_node_that_runs() {
   grep "no stop command" log
 }
 
+# tier: slow
 test_a_member_that_was_dead_before_the_run_is_no_evidence_of_a_fault() {
   commands
   ends 0 scenario 'fault = "dead-process n2:8080"' 'expect = { no-quorum = "n2", not-live = "n2" }'

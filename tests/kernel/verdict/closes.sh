@@ -19,6 +19,7 @@ test_an_idle_client_that_exits_is_no_hit_of_any_kind() {
   done
 }
 
+# tier: slow
 test_an_idle_clients_close_is_no_hit() {
   client_and_server
   teardown() {

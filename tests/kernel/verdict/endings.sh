@@ -58,6 +58,7 @@ test_an_unrelated_remote_node_changes_nothing_for_local_faults() {
   done
 }
 
+# tier: slow
 test_a_command_as_root_gets_every_verdict() {
   source "$TESTS/kernel/verdict/endings/table.sh"
   column command

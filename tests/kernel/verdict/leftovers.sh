@@ -5,6 +5,7 @@ source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kernel/verdict/programs.sh"
 
 # A session commits within the 40 ms for which the client's kernel delays its ACK.
+# tier: slow
 test_a_delayed_ack_is_no_hit() {
   client_and_server
   tell client 's = Session()'
@@ -257,6 +258,7 @@ test_data_for_an_earlier_client_is_no_hit_of_a_partition_through_a_router() {
   release 0
 }
 
+# tier: slow
 test_data_for_an_earlier_client_is_no_hit_on_a_host_with_nat() {
   client_and_server
   ip -n n1 route add 10.9.9.9 dev eth0

@@ -18,8 +18,9 @@ jobs:
   # .ci/run gives the fresh system a copy of cargo-nextest. A new user's scripts/test has to install it.
   fresh:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
       - run: scripts/test-fresh --install-nextest
+      - run: scripts/test-fresh --debian-13 --install-nextest

@@ -218,7 +218,8 @@ fn disruption_summary(breach: &Breach, cause: &Cause, late_failover: Option<Dura
     match (breach, cause, late_failover) {
         (Breach::LateError { keeps_returning: true, .. }, ..) => "errors kept returning".into(),
         (Breach::LongWaits { .. }, ..) => "long waits kept returning".into(),
-        (.., Some(after)) => format!("failover only after {}", seconds(after)),
+        // With a stuck connection, the failover itself may have been in time.
+        (.., Some(after)) if *breach != Breach::Stuck => format!("failover only after {}", seconds(after)),
         (_, Cause::NoTimeout { .. } | Cause::SlowKeepalive, _) => format!("stuck on {victims}"),
         (_, Cause::IgnoresLeader { .. } | Cause::Pinned, _) => format!("stayed on {victims}"),
         (_, Cause::NotReturned(members), _) => format!("has not returned to {}", members.join(", ")),

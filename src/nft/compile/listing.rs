@@ -11,6 +11,10 @@ use super::routing::ETHER_SADDR;
 use super::statements::{goto, jump};
 use super::{Base, Chain, Family, Ip, Key, Rule, Stmt, Table, Verdict, chain, rule, sets};
 
+/// The bit offsets of the destination address in the IP headers.
+const DESTINATION4: u16 = 128;
+const DESTINATION6: u16 = 192;
+
 /// Changes no packet's fate. Must be the last step, because the others expect a rule's conditions beside its actions.
 pub(super) fn adapt(table: &mut Table) {
     let mut added = Vec::new();
@@ -53,18 +57,18 @@ fn split_off_misnamed(rule: &mut Rule) -> Option<Chain> {
 ///
 /// From 1.0.9, nft copies raw bytes only to raw bytes, and it updates checksums only for a named field. So the address
 /// takes a detour through the error's destination, which is then restored from the quoted source.
-fn split_off_quoted_address(signing: &mut Rule) -> Option<Chain> {
-    let Some(&Stmt::Copy(ref source, Key::Raw(Base::Transport, offset, bits))) = signing.0.last() else { return None };
+fn split_off_quoted_address(copying: &mut Rule) -> Option<Chain> {
+    let Some(&Stmt::Copy(ref source, Key::Raw(Base::Transport, offset, bits))) = copying.0.last() else { return None };
     let (ip, name, destination) = match source {
-        Key::Saddr4 => (Ip::V4, "sign_error4", Key::Raw(Base::Network, 128, bits)),
-        Key::Saddr6 => (Ip::V6, "sign_error6", Key::Raw(Base::Network, 192, bits)),
+        Key::Saddr4 => (Ip::V4, "set_error_source4", Key::Raw(Base::Network, DESTINATION4, bits)),
+        Key::Saddr6 => (Ip::V6, "set_error_source6", Key::Raw(Base::Network, DESTINATION6, bits)),
         _ => return None,
     };
     let quoted_destination = Key::Raw(Base::Transport, offset, bits);
     let quoted_source = Key::Raw(Base::Transport, offset - bits, bits);
 
-    signing.0.pop();
-    signing.0.push(jump(name));
+    copying.0.pop();
+    copying.0.push(jump(name));
     let rules = vec![
         rule([Stmt::Copy(destination.clone(), quoted_destination)]),
         rule([Stmt::Copy(ip.saddr(), ip.daddr())]),
@@ -74,7 +78,7 @@ fn split_off_quoted_address(signing: &mut Rule) -> Option<Chain> {
 }
 
 /// After a condition on the ICMPv6 type, nft 1.1 lists the target of NDP as `icmpv6 taddr`, which does not suit its set.
-/// So that condition follows the lookup. A copy for the raw byte keeps its place, and spares most packets the lookup.
+/// So that condition follows the lookup. A raw match on the same byte stays in front, so that most packets skip it.
 fn look_up_target_first(rule: &mut Rule) {
     let is_lookup = |stmt: &Stmt| matches!(stmt, Stmt::In(keys, _) if *keys == [sets::sought_key()]);
     let Some(lookup) = rule.0.iter().position(is_lookup) else { return };

@@ -116,4 +116,16 @@ stops_after_a_failed_lint() {
   ends 101 .ci/run
   says 'unused variable'
   [ "$(</run/started)" = a::quick ]
+
+  # Lints that take longer do not delay the slow tests, and still fail the run.
+  rm scripts/lint /run/started
+  install /dev/stdin scripts/lint <<'END'
+#!/bin/sh
+[ "$1" != --only-fast ] || exit 0
+until grep -qs slow_tier /run/started; do sleep 0.1; done
+echo late finding
+exit 101
+END
+  ends 101 .ci/run
+  says 'late finding' 'slow tests: exit code 0'
 }

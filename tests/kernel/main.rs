@@ -25,6 +25,7 @@ mod reports;
 mod scenario;
 mod scope;
 mod session;
+mod system_calls;
 mod verdict;
 
 #[test]

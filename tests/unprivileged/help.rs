@@ -1,14 +1,16 @@
 //! The layout and completeness of `-h` and `--help`, for every subcommand.
 
 use std::collections::BTreeSet;
-use std::process::{Command, Output};
+use std::process::Output;
+
+use crate::binary::powerless_playdead;
 
 const MAX_LINES: usize = 48;
 const MAX_LONG_LINES: usize = 120;
 const COLUMNS: usize = 100;
 
 fn run(arguments: &str) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_playdead"));
+    let mut command = powerless_playdead();
     command.args(arguments.split_whitespace()).env("COLUMNS", COLUMNS.to_string()).env("NO_COLOR", "1");
     command.output().unwrap()
 }

@@ -1,5 +1,6 @@
 //! Tests that need neither root nor a server.
 
+mod binary;
 mod corpus;
 mod help;
 mod layers;

@@ -1,11 +1,13 @@
 //! What playdead suggests for the words of other tools and for typos.
 
 use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
+
+use crate::binary::powerless_playdead;
 
 /// Returns the one line of a usage error.
 fn error(arguments: &str, input: &str) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_playdead"));
+    let mut command = powerless_playdead();
     let mut child = command.args(arguments.split(' ')).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();

@@ -287,31 +287,8 @@ fn netfilter_inode(list: &str, portid: u32) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering};
-
-    use super::{NetNs, Stat, netfilter_inode, netfilter_socket};
+    use super::{Stat, netfilter_inode};
     use crate::id::ProcessId;
-    use crate::linux::netlink::nft::Nft;
-
-    #[test]
-    fn a_socket_is_found_while_others_open_and_close() {
-        let open = || Nft::open(&NetNs::current().unwrap()).unwrap();
-        let ns = NetNs::current().unwrap();
-        let kept = [(); 16].map(|()| open());
-        let is_done = AtomicBool::new(false);
-        let missed = std::thread::scope(|scope| {
-            scope.spawn(|| {
-                while !is_done.load(Ordering::Relaxed) {
-                    drop([(); 16].map(|()| open()));
-                }
-            });
-            let ids = kept.iter().map(|nft| nft.socket_id().unwrap()).cycle().take(3000);
-            let missed = ids.filter(|(port, inode)| netfilter_socket(&ns, *port).ok() != Some(Some(*inode))).count();
-            is_done.store(true, Ordering::Relaxed);
-            missed
-        });
-        assert_eq!(missed, 0);
-    }
 
     const LIST: &str = "\
 sk               Eth Pid        Groups   Rmem     Wmem     Dump  Locks    Drops    Inode

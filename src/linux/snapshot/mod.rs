@@ -165,7 +165,7 @@ impl<'a> Snapshot<'a> {
     }
 
     /// The TCP ports with a listener at any address.
-    pub(crate) fn listening_ports(&self) -> Result<HashSet<u16>> {
+    pub fn listening_ports(&self) -> Result<HashSet<u16>> {
         Ok(self.listeners(Protocol::Tcp)?.iter().map(|listener| listener.at.port()).collect())
     }
 
@@ -270,8 +270,6 @@ fn fill<T>(cell: &OnceLock<T>, read: impl FnOnce() -> Result<T>) -> Result<&T> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
-
     use super::description::Description;
     use super::*;
 
@@ -287,18 +285,5 @@ mod tests {
             let endpoints: Vec<_> = endpoints.iter().map(|endpoint| endpoint.at.to_string()).collect();
             assert_eq!(endpoints.join(" "), expected);
         }
-    }
-
-    #[test]
-    fn a_part_is_read_on_first_use_and_not_again() {
-        let ns = NetNs::current().unwrap();
-        let snapshot = Snapshot::of(&ns);
-        let listener = TcpListener::bind("0.0.0.0:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        assert!(snapshot.listening_ports().unwrap().contains(&port));
-
-        drop(listener);
-        assert!(snapshot.listening_ports().unwrap().contains(&port));
-        assert!(!Snapshot::of(&ns).listening_ports().unwrap().contains(&port));
     }
 }

@@ -2,5 +2,4 @@
 
 mod all_addresses;
 mod devices;
-mod distance;
 mod gateway;

@@ -24,7 +24,7 @@ pub struct Missing {
 struct Clause {
     text: String,
     is_sudo_remedy: bool,
-    /// Another process gets such a remedy only as text.
+    /// Whether this is advice for root. It is not serialized, so a session's client sees only the text.
     #[serde(skip)]
     is_root_remedy: bool,
 }

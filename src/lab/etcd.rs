@@ -15,6 +15,7 @@ use crate::id::ProcessId;
 use crate::linux::process::autogroup::in_lighter_session;
 use crate::linux::process::output::last_line;
 use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool, find_on_path};
+use crate::linux::rights::is_started_for_other_user;
 use crate::linux::snapshot::Snapshot;
 
 const PEER_PORT: u16 = 2380;
@@ -48,9 +49,10 @@ pub(super) fn find(program: Option<&Path>) -> Result<PathBuf> {
     if let Some(program) = program {
         return program.canonicalize().with_context(|| format!("cannot find {}", program.display()));
     }
-    let found = find_on_path("etcd").context(
-        "etcd not found in PATH, which sudo resets; install it (Debian package: etcd-server) or pass --etcd-binary",
-    )?;
+    let path = if is_started_for_other_user() { "PATH, which sudo resets" } else { "PATH" };
+    let found = find_on_path("etcd").with_context(|| {
+        format!("etcd not found in {path}; install it (Debian package: etcd-server) or pass --etcd-binary")
+    })?;
     // `PATH` may have relative entries, and `lab start` may run in another directory.
     std::path::absolute(&found).with_context(|| format!("cannot find {}", found.display()))
 }

@@ -293,9 +293,12 @@ impl NetNs {
         share_names()?;
         File::create_new(&path).with_context(|| format!("cannot create network namespace {name:?}"))?;
         let made = on_own_thread("netns", || {
-            unshare(CloneFlags::CLONE_NEWNET).with_context(|| {
-                format!("cannot create a network namespace ({})", remedy::text(Capability::SysAdmin))
-            })?;
+            match unshare(CloneFlags::CLONE_NEWNET) {
+                Err(Errno::EPERM) => {
+                    bail!("cannot create a network namespace ({})", remedy::text(Capability::SysAdmin))
+                }
+                result => result.context("cannot create a network namespace")?,
+            }
             let none: Option<&Path> = None;
             mount(Some(CURRENT), &path, none, MsFlags::MS_BIND, none)
                 .with_context(|| format!("cannot mount the network namespace at {}", path.display()))

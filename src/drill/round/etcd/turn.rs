@@ -43,7 +43,10 @@ impl Turn<'_, '_> {
             // The service has changed members by itself, just before the fault.
             return Err(Stop::Retry);
         }
-        if report.result == RoundResult::Passed && round.demand == Demand::Failover && !self.fails_unused(&round) {
+        if report.result == RoundResult::Passed
+            && round.demand == Demand::Failover
+            && !self.is_turn_of_unused_member(&round)
+        {
             let healed = self.execution.client.log().start + round.fault.recovery_start();
             self.state.left.extend(round.before.roles.members.into_iter().map(|member| (member, healed)));
         }
@@ -52,7 +55,7 @@ impl Turn<'_, '_> {
     }
 
     /// Whether this is the turn of `election` for a member that the service does not use, and so cannot leave.
-    fn fails_unused(&self, round: &Recording) -> bool {
+    fn is_turn_of_unused_member(&self, round: &Recording) -> bool {
         let roles = &round.before.roles;
         self.plan.victims == Victims::UnusedThenBusiest
             && !roles.members.iter().any(|member| roles.members_in_use.contains(member))

@@ -87,7 +87,11 @@ from_template() {
 
 # nft looks up cgroups in /sys, which `ip netns exec` replaces. From 1.0.9, it rejects the statement with which releases
 # up to 0.6.0 set the source of ICMP errors.
-load_rules() { sed -E 's/ ip6? saddr set @th,[0-9,]+//' | nsenter --net=/run/netns/n1 nft -f -; }
+load_rules() {
+  local edit=''
+  nft --check 'table ip t { chain c { ip saddr set @th,192,32; }; }' 2>/dev/null || edit='s/ ip6? saddr set @th,[0-9,]+//'
+  sed -E "$edit" | nsenter --net=/run/netns/n1 nft -f -
+}
 
 # A scoped fault of the release keeps its cgroup while other faults come and go. Healing it restores the program.
 check_scope() {

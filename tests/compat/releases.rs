@@ -67,7 +67,7 @@ fn a_fault_of_27cbf08_is_renewed_and_healed_with_its_companion() {
 }
 
 #[testkit::slow_test]
-fn labs_of_every_release_restart_with_their_data() {
+fn labs_of_older_releases_restart_with_their_data() {
     check("08086de", "lab");
     check("cef9f62", "lab");
     check("27cbf08", "lab");

@@ -26,6 +26,13 @@ test_one_command_runs_the_service_in_a_lab_as_the_caller_and_removes_the_lab() {
   has_no_lab
 }
 
+test_a_service_that_exits_without_etcd_fails() {
+  drill 3 --etcd --down 5s --every 1s --kinds all-refused --request ./works.sh -- \
+    ./agent.py --ttl 3 --defect exits-when-alone
+  holds '.rounds[1] | .result == "failed" and .code == "exited"'
+  has_no_lab
+}
+
 test_a_signal_or_a_crash_leaves_no_lab() {
   for signal in INT KILL; do
     set -m

@@ -46,12 +46,17 @@ test_etcd_shows_a_watch_that_it_has_cancelled_after_a_long_outage() {
   holds '.rounds[1].code == "watch-cancelled"'
 }
 
-# Each request lasts long enough to span the heal. The agent is a daemon, whose first run must not survive.
+# Each request lasts long enough to span the heal. The agent is a daemon, which must have ended before the next start.
 # tier: slow
 test_a_request_that_waits_but_writes_nothing_does_not_show_a_first_read() {
-  drill 3 --etcd --down 7s --kinds start-alone --request 'sleep 2; curl -f 127.0.0.1:8000' -- \
-    sh -c 'setsid ./agent.py --ttl 3 --defect skips-first-read & sleep 1000'
+  cat >start <<'END'
+pgrep -c --full '^[^ ]*python3 ./agent.py' >>/run/survivors
+setsid ./agent.py --ttl 3 --defect skips-first-read &
+sleep 1000
+END
+  drill 3 --etcd --down 7s --kinds start-alone --request 'sleep 2; curl -f 127.0.0.1:8000' -- sh start
   holds '.rounds[1].code == "catch-up-unproven"'
+  jq -es 'length >= 3 and all(. == 0)' /run/survivors
 }
 
 # etcdctl contacts every member. The agent begins with the last one, except in its first start under the fault.

@@ -83,6 +83,10 @@ fn main() -> ExitCode {
 }
 
 fn sample(level: Level) -> Trial {
+    for name in SAMPLED_ROWS {
+        assert!(rows(Level::Full).any(|(failure, location)| failure.row(location) == name), "no row {name}");
+    }
+
     let mut sampled = Vec::new();
     for (failure, location) in rows(level) {
         if failure.fast || SAMPLED_ROWS.contains(&failure.row(location).as_str()) {

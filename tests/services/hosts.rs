@@ -437,9 +437,11 @@ fn the_leader_of_a_cluster_on_three_hosts_is_found_and_isolated() {
         })
     };
     let through = |seen: &serde_json::Value| seen["quorum"]["through"].as_array().unwrap().len();
-    let whole = until("whole", &|seen| through(seen) == 3 && seen["quorum"]["leader"].is_string());
+    // A member may start listening during a check, after the first one has tried to reach it.
+    let reached = |seen: &serde_json::Value| seen["views"][0]["able"]["reaches"].as_array().map(Vec::len);
+    let whole =
+        until("whole", &|seen| through(seen) == 3 && seen["quorum"]["leader"].is_string() && reached(seen) == Some(2));
     let old = whole["quorum"]["leader"].as_str().unwrap().to_owned();
-    assert_eq!(whole["views"][0]["able"]["reaches"].as_array().unwrap().len(), 2, "{whole}");
     hosts.done("x", &format!("--nodes {nodes} partition --isolate leader --for 10m --name alone"));
     let during = until("another leader", &|seen| through(seen) == 2 && seen["quorum"]["leader"] != old.as_str());
     let alone = during["views"].as_array().unwrap().iter().find(|view| view["member"] == old.as_str()).unwrap();

@@ -81,6 +81,9 @@ class KeepsConnection(Poller):
 class PinsQuietWatch(Poller):
     """Also has a watch without events at $PINNED, and never opens it again."""
 
+    # After a shorter wait for a dead host, drill could not tell the failover from answers out of a cache.
+    timeout = 2
+
     def hold_lock(self):
         etcd = Etcd("no-timeout")
         etcd.members = [os.environ["PINNED"]]

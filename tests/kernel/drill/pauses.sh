@@ -51,7 +51,7 @@ test_a_stop_does_not_hide_a_stuck_connection() {
 test_a_stop_within_the_limits_does_not_change_a_pass() {
   delay=1.5 stopped_drill 'fault is active' 1 0 --down 5s --notice-within 5s --recover-within 20s --kinds hung-process \
     --request http://localhost:8000/orders -- stand-in web 10.0.0.1 --timeout 0.7
-  each_fault '.result == "passed" and (.hung | not)'
+  each_fault '.result == "passed" and (.hung | not) and .evidence == "sockets" and (.first_error | test("^HTTP 503"))'
 }
 
 test_a_stop_does_not_excuse_a_client_that_hangs() {

@@ -45,6 +45,12 @@ proxy() {
 # local_get HOST SECONDS FAULT...
 local_get() { playdead --netns n2 "${@:3}" --inside --require-hits --privileged -- curl -sS -m "$2" "$1:8000"; }
 
+# falls_back_to_ipv6 FAULT...: for `localhost`, the order of the addresses depends on the version of curl.
+falls_back_to_ipv6() {
+  playdead --netns n2 "$@" --inside --require-hits --privileged -- sh -c \
+    '! curl -s -m 1 127.0.0.1:8000 && curl -sS -m 60 "[::1]:8000"'
+}
+
 # falls_back ADDRESS FAULT...: a client in n$client, by default n1, tries 10.0.0.2, and then gets its answer from the address.
 falls_back() {
   playdead "${@:2}" --require-hits --privileged -- nsenter "--net=/run/netns/n${client:-1}" sh -c \
@@ -55,7 +61,7 @@ test_one_loopback_address_stands_for_both() {
   serve both
   ends 28 local_get localhost 1 dead-host 127.0.0.1:8000
   ends 28 local_get localhost 1 dead-host '[::1]:8000'
-  ends 0 local_get localhost 60 dead-host 127.0.0.1:8000 --except '[::1]:8000'
+  ends 0 falls_back_to_ipv6 dead-host 127.0.0.1:8000 --except '[::1]:8000'
   [[ $said != *'also listens'* ]]
 }
 
@@ -82,7 +88,7 @@ test_dockers_two_proxies_are_one_server() {
 test_another_server_on_the_other_loopback_address_stays_up() {
   proxy 127.0.0.1 172.17.0.2
   proxy ::1 172.17.0.3
-  ends 0 local_get localhost 60 dead-host 127.0.0.1:8000
+  ends 0 falls_back_to_ipv6 dead-host 127.0.0.1:8000
   says 'also listens on [::1]:8000'
 }
 

@@ -63,8 +63,14 @@ fn open_connections_end_at_once_idle_or_busy() {
         let idle = targets().map(|target| segment.connect(target));
         let busy = targets().map(|target| segment.stream(target));
         segment.wait_until_accepted();
-        let mut all: Vec<_> = idle.into_iter().chain(busy).collect();
         let _fault = segment.inject(at, &port_fault(PORT, Fault::dead_process));
+        if at == At::Peer {
+            // The server's kernel first retransmits what the rules have dropped since the commit.
+            for stream in &busy {
+                eventually("the EOF arrives", || tcp::drain(&mut stream.try_clone().unwrap()).1 == Ok(()));
+            }
+        }
+        let mut all: Vec<_> = idle.into_iter().chain(busy).collect();
         for (number, stream) in all.iter_mut().enumerate() {
             // The EOF is there when `inject` returns. A killed process that has read everything closes, too.
             assert_eq!(tcp::drain(stream).1, Ok(()), "{at:?}, connection {number}");

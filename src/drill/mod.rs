@@ -20,7 +20,7 @@ use anyhow::{Context, Result};
 
 pub(crate) use self::check::{check, list_etcd_rounds};
 pub(crate) use self::context::Setup;
-pub(crate) use self::etcd::{Etcd, LabConditions, RequestNamespace};
+pub(crate) use self::etcd::{Etcd, LabConditions, RequestNamespace, check_space_for_labs};
 use self::job::{Job, RoundEnd};
 #[cfg(test)]
 pub(crate) use self::judge::etcd::Recording;

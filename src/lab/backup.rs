@@ -22,7 +22,6 @@ pub(crate) struct Backup {
     members: Vec<Node>,
     file: PathBuf,
     etcdctl: PathBuf,
-    /// `etcdutl` exists since etcd 3.5, and `etcdctl` can restore until then too.
     restorer: PathBuf,
 }
 
@@ -39,7 +38,7 @@ impl Backup {
         let etcdctl = find_beside(etcd, "etcdctl")
             .or_else(|| find_on_path("etcdctl"))
             .context("etcdctl not found beside etcd or in PATH; install it (Debian package: etcd-client)")?;
-        let restorer = find_beside(&etcdctl, "etcdutl").unwrap_or_else(|| etcdctl.clone());
+        let restorer = find_restorer(etcd, &etcdctl)?;
         Ok(Self { members, file, etcdctl, restorer })
     }
 
@@ -66,6 +65,23 @@ impl Backup {
     }
 }
 
+/// `etcdutl` exists since etcd 3.5, and `etcdctl` cannot restore since 3.6.
+fn find_restorer(etcd: &Path, etcdctl: &Path) -> Result<PathBuf> {
+    let candidates =
+        [find_beside(etcd, "etcdutl"), find_beside(etcdctl, "etcdutl"), Some(etcdctl.into()), find_on_path("etcdutl")];
+    candidates.into_iter().flatten().find(|program| can_restore(program)).with_context(|| {
+        format!("{} cannot restore a snapshot; install etcdutl beside it or in PATH", etcdctl.display())
+    })
+}
+
+/// For an unknown subcommand, etcdctl prints the help of `snapshot` and succeeds.
+fn can_restore(program: &Path) -> bool {
+    let mut help = Command::new(program);
+    help.env_clear().args(["snapshot", "restore", "--help"]);
+    let Ok(output) = Tool::new(&mut help, TIMEOUT).run() else { return false };
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("--data-dir")
+}
+
 fn find_beside(program: &Path, name: &str) -> Option<PathBuf> {
     Some(program.with_file_name(name)).filter(|path| path.is_file())
 }
@@ -73,6 +89,7 @@ fn find_beside(program: &Path, name: &str) -> Option<PathBuf> {
 fn run(command: &mut Command) -> Result<()> {
     let output = Tool::new(command, TIMEOUT).run()?;
     let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{}", stderr.lines().last().unwrap_or("no error message"));
+    let message = stderr.trim_end().lines().last().unwrap_or("no error message");
+    ensure!(output.status.success(), "{message} ({})", output.status);
     Ok(())
 }

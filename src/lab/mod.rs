@@ -15,6 +15,7 @@ mod layout;
 mod link;
 mod nodes;
 mod process;
+mod space;
 mod status;
 mod up;
 
@@ -28,6 +29,7 @@ pub use layout::{DEFAULT_NAME, Layout, MOST_MEMBERS, PRIVATE_PREFIX, Role, check
 pub use link::{plug, unplug};
 pub(crate) use nodes::split_name;
 pub use nodes::{Node, choose, find, labs, log_directory, node, nodes};
+pub(crate) use space::check_disk_space;
 pub use status::{EtcdStatus, NodeStatus, status};
 pub(crate) use up::up_with_flags;
 pub use up::{Made, Options, up};

@@ -11,7 +11,7 @@ use crate::linux::netns::{ETC, NetNs};
 use crate::linux::remedy;
 
 /// Contains a directory `LAB/NODE` for each etcd node, with `data`, `command` and `log`.
-const FILES: &str = "/var/lib/playdead";
+pub(super) const FILES: &str = "/var/lib/playdead";
 
 /// A node of a complete or partly created lab.
 #[derive(Debug, Clone, PartialEq, Eq)]

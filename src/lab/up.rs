@@ -10,7 +10,7 @@ use super::etcd::EtcdBinary;
 use super::layout::Layout;
 use super::nodes::Node;
 use super::process::Process;
-use super::{build, down, etcd};
+use super::{build, check_disk_space, down, etcd};
 use crate::linux::remedy;
 use crate::linux::rights::{Capability, Rights};
 
@@ -44,8 +44,8 @@ pub struct Made {
 /// Creates a lab and starts its etcd cluster.
 ///
 /// # Errors
-/// Fails without creating anything if etcd is missing, a flag is unknown or the name is taken. Fails and rolls back if
-/// the kernel refuses a step or `cancelled` is set.
+/// Fails without creating anything if etcd is missing, a flag is unknown, the disk is full or the name is taken. Fails
+/// and rolls back if the kernel refuses a step or `cancelled` is set.
 pub fn up(options: &Options, cancelled: &AtomicBool) -> Result<Made> {
     up_with_flags(options, &|_| Vec::new(), cancelled)
 }
@@ -59,6 +59,7 @@ pub(crate) fn up_with_flags(options: &Options, member_flags: MemberFlags, cancel
     let binary = etcd::inspect(path, &options.etcd_flags)?;
     let has_net_admin = Rights::read()?.has(Capability::NetAdmin);
     ensure!(has_net_admin, "a lab needs CAP_NET_ADMIN to create its links; {}", remedy::text(Capability::NetAdmin));
+    check_disk_space(options.layout.roles().iter().filter(|role| role.is_etcd()).count())?;
     build::claim(&options.layout)?;
     make(options, member_flags, binary, cancelled).map_err(|error| undo(&options.layout, &error, false))
 }

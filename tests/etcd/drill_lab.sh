@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The private lab of a `playdead drill --etcd` that was killed together with its guards.
+# What the private lab of `playdead drill --etcd` needs, and what a drill leaves if it is killed with its guards.
 
 source "$TESTS/kit/src/cluster.sh"
 
@@ -44,4 +44,40 @@ test_the_next_drill_removes_the_lab_of_a_killed_drill_and_no_other() {
   prints_nothing find /run/netns /etc/netns /var/lib/playdead -mindepth 1
   test ! -e "$work"
   test ! -e "$cgroup"
+}
+
+# tier: slow
+test_a_lab_starts_only_if_the_disk_has_space_for_all_jobs() {
+  mount -t tmpfs -o size=300m tmpfs /var/lib/playdead
+  ends 1 playdead drill --etcd --request true -- true
+  says 'disk space in /var/lib/playdead' '370 MiB' '300 MiB'
+  ends 1 playdead lab up
+  says 'disk space'
+
+  mount -o remount,size=371m /var/lib/playdead
+  ends 1 playdead drill --etcd --jobs 2 --request true -- true
+  says '739 MiB' '--jobs'
+  ends 1 playdead drill --etcd --setup 'etcdctl put a b && exit 7' --request true -- true
+  says '--setup failed: exit 7'
+  prints_nothing find /run/netns /var/lib/playdead -mindepth 1
+  umount /var/lib/playdead
+}
+
+# Like that of etcd 3.6, this etcdctl has no `snapshot restore`.
+# tier: slow
+test_a_restore_needs_a_program_that_can_restore_before_the_first_round() {
+  mkdir tools
+  cp "$(command -v etcd)" tools
+  printf '#!/bin/sh\necho "snapshot save"\n' >tools/etcdctl
+  chmod 755 tools/etcdctl
+  ln -s /bin/false /run/bin/etcdutl
+  drill=(playdead drill --etcd --etcd-binary "$PWD/tools/etcd" --setup 'exit 7' --request true)
+  ends 1 "${drill[@]}" --kinds dead-host,restore -- true
+  says 'cannot restore a snapshot' etcdutl
+  ends 1 "${drill[@]}" --kinds dead-host -- true
+  says '--setup failed'
+
+  ln -sf "$(command -v etcdctl)" /run/bin/etcdutl
+  ends 1 "${drill[@]}" --kinds dead-host,restore -- true
+  says '--setup failed'
 }

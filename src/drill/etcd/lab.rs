@@ -35,6 +35,14 @@ pub(super) struct PrivateLab {
     lock: Option<OwnerLock>,
 }
 
+/// The labs of several jobs start at once, so each one's own check would still find enough space.
+pub(crate) fn check_space_for_labs(count: usize) -> Result<()> {
+    match lab::check_disk_space(count * usize::from(MEMBERS)) {
+        Err(error) if count > 1 => bail!("{error:#}, or use fewer --jobs"),
+        result => result,
+    }
+}
+
 impl PrivateLab {
     pub(super) fn start(conditions: &LabConditions) -> Result<Self> {
         if conditions.flags.iter().any(|flag| flag.contains('\n')) {

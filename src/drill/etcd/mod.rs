@@ -19,8 +19,8 @@ use anyhow::{Context, Result, bail, ensure};
 pub(super) use self::census::{CensusLog, take_censuses};
 pub(super) use self::health::{HealthLog, watch_health};
 pub(super) use self::history::{GrantedLease, History, LeaseId};
-pub(crate) use self::lab::LabConditions;
 use self::lab::PrivateLab;
+pub(crate) use self::lab::{LabConditions, check_space_for_labs};
 pub(crate) use self::shared::RequestNamespace;
 use crate::cleanup::guard::{CleanupAction, Script};
 use crate::cleanup::node_action::node_variables;
@@ -29,7 +29,7 @@ use crate::cluster::{
     ClientEndpoints, Cluster, EtcdMember, Evidence, HEALTH_TIMEOUT, Node, Observer, OtherNames, Snapshot, TlsFiles,
     check_health,
 };
-use crate::drill::spec::{Need, Plan};
+use crate::drill::spec::{Need, Plan, Step};
 use crate::fault::{PeerSpec, joined};
 use crate::linux::netlink::sockets::{Ends, abort_connections};
 
@@ -210,8 +210,15 @@ impl Etcd {
                 ),
                 Need::Verb(verb) => _ = self.actions(verb, &self.names())?,
                 Need::PrivateLab => _ = History::of(self)?,
-                Need::SnapshotTools => _ = History::of(self)?.backup()?,
             }
+        }
+        Ok(())
+    }
+
+    /// Fails if one of these rounds needs a program that is not installed.
+    pub(crate) fn check_tools(&self, plans: &[&Plan]) -> Result<()> {
+        if self.is_private() && plans.iter().any(|plan| plan.end.contains(&Step::Restore)) {
+            History::of(self)?.backup().context("cannot run the round restore")?;
         }
         Ok(())
     }

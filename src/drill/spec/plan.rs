@@ -158,8 +158,6 @@ pub(in crate::drill) enum Need {
     /// A way to apply the verb.
     Verb(Verb),
     PrivateLab,
-    /// The programs that save and restore a snapshot.
-    SnapshotTools,
 }
 
 const fn row(
@@ -265,8 +263,7 @@ impl Step {
             Isolate | Unplug => vec![Need::Access],
             Node(verb) => vec![Need::Access, Need::Verb(verb)],
             Roll => vec![Need::Access, Need::Verb(Verb::Stop), Need::Verb(Start)],
-            MoveLeader | MakeLeader | EndLeases | Compact => vec![Need::PrivateLab],
-            Snapshot | Restore => vec![Need::PrivateLab, Need::SnapshotTools],
+            MoveLeader | MakeLeader | EndLeases | Compact | Snapshot | Restore => vec![Need::PrivateLab],
         }
     }
 }

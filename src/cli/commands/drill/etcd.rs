@@ -75,14 +75,16 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
 
     // A signal must not end this process before it has removed the lab.
     let cancel = cancel_on_signals()?;
+    let jobs = drill.split();
     if source == Source::PrivateLab {
         out::notes(&lab::remove_abandoned(WorkDirectory::of_command));
+        drill::check_space_for_labs(jobs.len())?;
     }
-    let jobs = drill.split();
     let tasks = jobs.iter().map(|job| move || connect(selection, args, job, source));
     let clusters = at_once(tasks.collect()).into_iter().collect::<Result<Vec<_>>>()?;
 
     let (etcd, _) = &clusters[0];
+    etcd.check_tools(&options.plans)?;
     let summary = EtcdSummary { version: etcd.version().map(str::to_owned), members: etcd.names(), options };
     let mut setups = Vec::new();
     for (job, (etcd, executor)) in jobs.into_iter().zip(clusters) {

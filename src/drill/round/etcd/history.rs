@@ -104,7 +104,7 @@ impl<'b> Turn<'_, 'b> {
     /// An error ends the drill, because the members then have no data.
     pub(super) fn restore(&mut self) -> Result<()> {
         self.execution.phase("restoring the snapshot");
-        let backup = History::of(self.state.etcd)?.backup()?;
-        self.execution.while_polling(|| backup.restore())
+        let history = History::of(self.state.etcd)?;
+        self.execution.while_polling(|| history.backup()?.restore())
     }
 }

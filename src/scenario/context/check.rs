@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Error, Result, bail};
 
 use super::ScenarioContext;
 use super::aliases::reject_tautology;
@@ -24,12 +24,17 @@ use crate::scenario::file::{Action, Names, Pick, Probe, Step, Test};
 use crate::scenario::request::{StepRequest, Then};
 use crate::strict;
 
+/// Stands for the output of a pick's command where a node's name does not fit. It is valid as a port.
+const NUMBER_STAND_IN: &str = "65521";
+
 /// Validates every step and compiles every fault. The result lists the steps only for a dry run.
 pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Result<DryRun> {
     let mut checker = Checker {
         context,
         faults: BTreeSet::new(),
         stand_ins: BTreeMap::new(),
+        printed: BTreeSet::new(),
+        has_unchecked_fault: false,
         partitions: Vec::new(),
         background_nodes: BTreeMap::new(),
         may_keep_followers: false,
@@ -73,6 +78,10 @@ struct Checker<'a> {
     faults: BTreeSet<String>,
     /// Placeholder values for variables that are picked at run time.
     stand_ins: BTreeMap<String, String>,
+    /// The variables that a command prints, and that can therefore have any value.
+    printed: BTreeSet<String>,
+    /// Whether `faults` may lack a name, because its step can be checked only at run time.
+    has_unchecked_fault: bool,
     partitions: Vec<EarlierPartition>,
     /// The node of each named background step so far.
     background_nodes: BTreeMap<String, Option<String>>,
@@ -81,17 +90,59 @@ struct Checker<'a> {
 }
 
 impl Checker<'_> {
+    /// Tries a printed value as a node and as a number. An error about the value itself is left to the run.
     fn check(&mut self, planned: &PlannedStep) -> Result<Option<Writes>> {
-        let step = planned.filled(&self.stand_ins).map_err(Usage)?;
+        let mut numbers = self.stand_ins.clone();
+        numbers.extend(self.printed.iter().map(|name| (name.clone(), NUMBER_STAND_IN.into())));
+        let with_numbers = planned.filled(&numbers).map_err(Usage)?;
+
+        // A scenario without nodes has no such stand-ins.
+        if let Ok(with_nodes) = planned.filled(&self.stand_ins) {
+            match self.check_filled(planned, &with_nodes) {
+                Err(error) if with_nodes != with_numbers && self.is_about_printed_node(&error) => {}
+                result => return result,
+            }
+        }
+        match self.check_filled(planned, &with_numbers) {
+            Err(error) if format!("{error:#}").contains(NUMBER_STAND_IN) => {
+                self.remember_unchecked(planned, &with_numbers);
+                Ok(None)
+            }
+            result => result,
+        }
+    }
+
+    /// Ignores the advice after the semicolon, which may list all nodes.
+    fn is_about_printed_node(&self, error: &Error) -> bool {
+        let message = format!("{error:#}");
+        let problem = message.split(';').next().unwrap_or_default();
+        self.printed.iter().filter_map(|name| self.stand_ins.get(name)).any(|node| problem.contains(node))
+    }
+
+    /// Keeps what later steps may refer to.
+    fn remember_unchecked(&mut self, planned: &PlannedStep, step: &Step) {
+        match &step.action {
+            Action::Inject(inject) => {
+                self.has_unchecked_fault = true;
+                if let Ok(injection) = self.context.injection(inject) {
+                    self.remember_fault(planned, &injection, Vec::new(), None);
+                }
+            }
+            Action::Pick(pick) => self.pick(pick, &Prediction::default()),
+            _ => {}
+        }
+    }
+
+    fn check_filled(&mut self, planned: &PlannedStep, step: &Step) -> Result<Option<Writes>> {
         let found = self.context.find_aliases(&step.action)?;
         reject_tautology(&step.action, &found, self.may_keep_followers)?;
         let prediction = Prediction::new(self.context, &found, &self.partitions)?;
-        let mut writes = self.with_any_stand_ins(&step, &prediction)?;
+        let mut writes = self.with_any_stand_ins(step, &prediction)?;
         if let Action::Inject(inject) = &step.action {
             let parts = writes.iter().flat_map(|writes| &writes.parts);
             let names: Vec<_> = parts.map(|part| part.fault.name.to_string()).collect();
             // Rules compiled from stand-ins serve only as validation and may differ from the real ones.
-            writes.take_if(|_| step != planned.step);
+            writes.take_if(|_| *step != planned.step);
             let groups = writes.as_ref().and_then(|writes| writes.partition.clone());
             self.remember_fault(planned, &self.context.injection(inject)?, names, groups);
         }
@@ -207,7 +258,7 @@ impl Checker<'_> {
     }
 
     fn fault(&self, name: &str) -> Result<()> {
-        if self.faults.contains(name) {
+        if self.faults.contains(name) || self.has_unchecked_fault {
             return Ok(());
         }
         let known = if self.faults.is_empty() { "none".into() } else { joined(&self.faults, ", ") };
@@ -275,6 +326,12 @@ impl Checker<'_> {
     }
 
     fn pick(&mut self, pick: &Pick, prediction: &Prediction) {
+        if pick.command.is_some() {
+            self.printed.insert(pick.name.clone());
+        } else {
+            self.printed.remove(&pick.name);
+        }
+
         let cluster = &self.context.cluster;
         let candidates = match (pick.of.0.first(), prediction.unresolved.first()) {
             (Some(_), Some((_, candidates))) if pick.seed.is_some() => candidates.clone(),

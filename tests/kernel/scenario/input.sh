@@ -143,3 +143,21 @@ test_errors_number_a_step_as_the_run_does() {
   ends 2 nested 'kill = "n9"'
   says "scenario.toml:3: step 2.1.2.1.1: kill: unknown node"
 }
+
+test_a_printed_value_may_be_a_pid_a_port_or_a_duration() {
+  spawn 1 sleeper sleep 1000
+  picks=('pick = { as = "pid", command = "cat /run/n1.pid" }' 'pick = { as = "port", command = "echo 80" }'
+    'pick = { as = "time", command = "echo 30s" }' 'pick = { as = "node", command = "echo n2" }')
+  for fault in 'n2 --node n1 --scope pid:{{pid}}' 'n2 --pid {{pid}}' '{{node}}:{{port}} --node n1 --for {{time}}'; do
+    ends 0 scenario "${picks[@]}" "fault = 'dead-host $fault --name cut'" 'heal = "cut"'
+  done
+
+  # Other mistakes are still found before the first step.
+  for fault in 'n2 --node n1 --scope pid:{{pid}} --bogus' 'n2 --node n9 --scope pid:{{pid}}' '{{node}} --node n9'; do
+    ends 2 scenario 'run.command = "touch /run/started"' "${picks[@]}" "fault = 'dead-host $fault'"
+    [ ! -e /run/started ]
+  done
+
+  : >nodes.toml
+  ends 0 scenario "${picks[@]}" 'fault = "dead-host 10.0.0.2 --netns n1 --scope pid:{{pid}}"'
+}

@@ -60,6 +60,7 @@ pub(crate) struct PlaceArgs {
     ///
     /// Can be repeated, or take a comma-separated list.
     #[arg(long, value_name = "PID", value_delimiter = ',', hide_short_help = true)]
+    #[arg(value_parser = list::Trimmed(clap::value_parser!(u32)))]
     pub(crate) pid: Vec<u32>,
 }
 

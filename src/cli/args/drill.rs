@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser};
-use clap::{Args, ValueEnum};
+use clap::{Arg, Args, ValueEnum};
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::drill_lab::{DrillLabArgs, ETCD};
-use super::list::{List, ListParser, entries};
+use super::list::{List, ListParser, Trimmed, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use super::strict;
 use crate::drill::{DrillKind, Judge, Pattern, Plan, Request};
@@ -43,7 +43,7 @@ your own cluster. long-outage and restore need the private lab. The start rounds
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
 #[command(after_help = EXAMPLES)]
-#[command(mut_args(strict::described(strict::DRILL)))]
+#[command(mut_args(strict::described(strict::DRILL)), mut_args(let_last_value_win))]
 pub(crate) struct DrillArgs {
     /// Server that appears to fail, as HOST:PORT.
     ///
@@ -84,7 +84,7 @@ pub(crate) struct DrillArgs {
     /// With --etcd, --request is allowed, but your own cluster is not. Each job has its own private lab, copy of the
     /// service, loopback and `$PLAYDEAD_WORK`. Fixed ports are fine, but fixed paths are not, because one copy could
     /// answer for another. Each copy sees only its job's rounds, so damage that builds up may show only with one job.
-    #[arg(short, long, value_name = "N", overrides_with = "jobs", hide_short_help = true)]
+    #[arg(short, long, value_name = "N", hide_short_help = true)]
     pub(crate) jobs: Option<NonZeroUsize>,
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "KIND", value_delimiter = ',')]
     #[arg(help = KINDS_HELP, long_help = kinds_long_help(), hide_possible_values = true)]
@@ -289,14 +289,25 @@ pub(crate) struct DrillArgs {
     pub(crate) tls: TlsArgs,
 }
 
-fn kind_names() -> PossibleValuesParser {
+/// Lets the caller of a script override the script's values. A repeated command stays an error, because it would
+/// silently replace a check.
+fn let_last_value_win(argument: Arg) -> Arg {
+    let Some([value_name]) = argument.get_value_names() else { return argument };
+    if !["DURATION", "N", "DIR"].contains(&value_name.as_str()) {
+        return argument;
+    }
+    let id = argument.get_id().clone();
+    argument.overrides_with(id)
+}
+
+fn kind_names() -> Trimmed<PossibleValuesParser> {
     let mut names: Vec<_> = DrillKind::value_variants().iter().filter_map(ValueEnum::to_possible_value).collect();
     for plan in Plan::all(true) {
         if !names.iter().any(|name| name.get_name() == plan.name) {
             names.push(PossibleValue::new(plan.name).help(plan.help));
         }
     }
-    names.into()
+    Trimmed(names.into())
 }
 
 fn kinds_long_help() -> String {

@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 
-use clap::builder::{StringValueParser, TypedValueParser};
+use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Command, Error};
 
@@ -39,6 +39,23 @@ impl<T: Clone + Send + Sync + 'static> TypedValueParser for ListParser<T> {
 /// Parses an entry of a list that clap splits, for names that cannot contain a comma.
 pub(super) fn name(entry: &str) -> Result<String, &'static str> {
     Some(entry.trim()).filter(|name| !name.is_empty()).map(str::to_owned).ok_or(EMPTY_ENTRY)
+}
+
+/// Lets a parser accept the spaces around an entry of a list that clap splits.
+#[derive(Clone)]
+pub(super) struct Trimmed<P>(pub(super) P);
+
+impl<P: TypedValueParser> TypedValueParser for Trimmed<P> {
+    type Value = P::Value;
+
+    fn parse_ref(&self, command: &Command, arg: Option<&Arg>, value: &OsStr) -> Result<P::Value, Error> {
+        let text = StringValueParser::new().parse_ref(command, arg, value)?;
+        self.0.parse_ref(command, arg, text.trim().as_ref())
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        self.0.possible_values()
+    }
 }
 
 /// Rejects a list that ends in a comma, so that `$A,$B` with an unset variable does not silently lose an entry.

@@ -4,7 +4,9 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::EnumValueParser;
 
+use super::list::Trimmed;
 use super::run::PlayArgs;
 use crate::fault::time::duration;
 use crate::scenario::StormKind;
@@ -35,8 +37,8 @@ pub(crate) struct StormArgs {
     /// The default is dead-host, plus partition if there are several members, plus kill if every member can be killed
     /// and started, plus pause with --compose. Containers in a nodes file are killed by default only if they have kill
     /// and start commands.
-    #[arg(long, value_enum, ignore_case = true, value_name = "KIND", value_delimiter = ',')]
-    #[arg(hide_possible_values = true)]
+    #[arg(long, ignore_case = true, value_name = "KIND", value_delimiter = ',')]
+    #[arg(value_parser = Trimmed(EnumValueParser::<StormKind>::new()), hide_possible_values = true)]
     pub(crate) kinds: Vec<StormKind>,
     /// Length of the fault-free period at the end.
     ///

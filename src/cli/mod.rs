@@ -35,7 +35,7 @@ pub fn run() -> ExitCode {
         Err(error) => return wrong_usage(&error),
     };
     let is_lab_exec = matches!(cli.verb, Verb::Lab(LabArgs { verb: LabVerb::Exec { .. }, .. }));
-    let code = dispatch(cli).unwrap_or_else(|error| report(&error, is_lab_exec));
+    let code = dispatch_with_variable(cli).unwrap_or_else(|error| report(&error, is_lab_exec));
     if code == ExitCode::from(CTRL_C_CODE) {
         repeat_ctrl_c();
     }
@@ -59,13 +59,33 @@ fn report(error: &Error, is_lab_exec: bool) -> ExitCode {
     code.into()
 }
 
-fn dispatch(Cli { json, verbose, strict, mut verb }: Cli) -> Result<ExitCode> {
+/// Adds the variable of `--strict` to the options. A mistyped value is an error, but must not prevent a cleanup.
+fn dispatch_with_variable(cli: Cli) -> Result<ExitCode> {
+    let is_cleanup = matches!(cli.verb, Verb::Heal(_) | Verb::Lab(LabArgs { verb: LabVerb::Down { .. }, .. }));
+    let mistake = match strict::read_variable() {
+        Ok(is_on) => return dispatch(Cli { strict: cli.strict || is_on, ..cli }),
+        Err(mistake) if is_cleanup => mistake,
+        Err(mistake) => return Err(mistake.into()),
+    };
+
+    // SAFETY: no other thread has started yet.
+    #[expect(unsafe_code, reason = "a root or remote session that inherits the value would refuse to start")]
+    unsafe {
+        std::env::remove_var(strict::VARIABLE);
+    }
+    if let Err(error) = dispatch(cli) {
+        out::error(&mistake.to_string());
+        return Err(error);
+    }
+    Err(mistake.into())
+}
+
+fn dispatch(Cli { json, verbose, strict: is_strict, mut verb }: Cli) -> Result<ExitCode> {
     if verbose {
         logging::enable();
     }
-    let is_strict = strict::read_variable()? || strict;
     match &mut verb {
-        // A drill always needs evidence. Its `--strict` only sets limits.
+        // A drill always needs evidence. Its `--strict` sets limits, and forbids skips that have a cure.
         Verb::Drill(args) => args.strict = is_strict,
         _ => strict::set(is_strict),
     }

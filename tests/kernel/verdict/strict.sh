@@ -132,6 +132,16 @@ test_the_variable_is_on_off_or_refused() {
   has_no_rules
 }
 
+test_a_mistyped_variable_does_not_prevent_a_heal() {
+  playdead $FAULT
+  PLAYDEAD_STRICT=ture ends 2 playdead heal --everywhere
+  says 'healed f' 'invalid PLAYDEAD_STRICT "ture"'
+  has_no_rules
+  playdead $FAULT
+  PLAYDEAD_STRICT=0 ends 0 playdead heal --everywhere
+  has_no_rules
+}
+
 test_the_variable_sets_the_limits_of_a_drill() {
   plan() { playdead drill 10.0.0.2:7000 --dry-run "$@" -- true | grep ^from; }
   plan >lenient

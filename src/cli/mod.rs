@@ -73,7 +73,7 @@ fn dispatch_with_variable(cli: Cli) -> Result<ExitCode> {
     unsafe {
         std::env::remove_var(strict::VARIABLE);
     }
-    if let Err(error) = dispatch(cli) {
+    if let Err(error) = dispatch(Cli { strict: false, ..cli }) {
         out::error(&mistake.to_string());
         return Err(error);
     }

@@ -11,6 +11,7 @@
         - { name: empty, peers: "127.0.0.9:3" }
         - { name: empty-lenient, peers: "127.0.0.9:4", strict: false }
         - { name: empty-variable, peers: "127.0.0.9:5" }
+        - { name: typo, peers: "127.0.0.9:7" }
         - { name: brief, peers: "127.0.0.9:6", for: 1ms }
 
     - name: Use the peers of the sound tests
@@ -31,7 +32,8 @@
         - { args: { name: brief, strict: true }, rc: 3, heals: true, error: expired }
         - { args: { name: missing, strict: true }, rc: 3, heals: false, error: no fault named missing }
         - { args: { kind: lossy, strict: true }, rc: 3, heals: false, error: no lossy fault }
-        - { args: {}, variable: "2", rc: 2, heals: false, error: invalid PLAYDEAD_STRICT }
+        - { args: { name: typo }, variable: "2", rc: 2, heals: true, error: invalid PLAYDEAD_STRICT }
+        - { args: { name: typo }, rc: 0, heals: false }
         - { args: { name: sound, strict: true }, rc: 0, heals: true }
         - { args: { name: sound-lenient }, rc: 0, heals: true }
         - { args: { name: empty, strict: true }, rc: 3, heals: true, error: matched no packets }

@@ -143,6 +143,7 @@ OPTIONS = {
 LIFECYCLE_OPTIONS = ("for", "replace", "allow_lockout")
 # Not those of other network namespaces of the host.
 HERE = ["--netns", "/proc/self/ns/net"]
+EXIT_USAGE = 2
 EXIT_UNTESTED = 3
 EXIT_NOT_PERMITTED = 4
 
@@ -226,8 +227,9 @@ def main():
     program = module.get_bin_path("playdead", required=True)
     strict = is_strict(module)
 
-    def playdead(*words, **result_if_untested):
-        code, document, said = module.run_command([program, "--json"] + typed("strict", strict) + list(words))
+    def playdead(*words, environment=None, **result_if_untested):
+        command = [program, "--json"] + typed("strict", strict) + list(words)
+        code, document, said = module.run_command(command, environ_update=environment)
         lines = said.splitlines()
         if code == EXIT_NOT_PERMITTED and os.geteuid() != 0:
             module.fail_json(msg=become_hint(program), rc=code, stderr=said)
@@ -236,13 +238,17 @@ def main():
         if code == EXIT_UNTESTED and strict:
             problems = json.loads(document or "{}").get("problems", [])
             module.fail_json(msg="; ".join(problems + lines), rc=code, **result_if_untested)
+        if code == EXIT_USAGE and "invalid PLAYDEAD_STRICT" in said and document:
+            module.fail_json(msg=said.strip(), rc=code, **result_if_untested)
         if code:
             module.fail_json(msg=said.strip() or "playdead failed", rc=code)
         for note in lines:
             module.warn(note)
         return json.loads(document)
 
-    faults = playdead("status", *HERE)["faults"]
+    # An invalid value must not stop the task before its heal, which reports the value itself.
+    environment = {"PLAYDEAD_STRICT": ""} if given["state"] == "healed" else None
+    faults = playdead("status", *HERE, environment=environment)["faults"]
     active = {fault["name"]: fault["kind"] for fault in faults if fault["active"]}
     if given["state"] == "healed":
         check_heal_options(module)

@@ -25,7 +25,18 @@ jobs:
 
       # drill starts and removes its own cluster.
       - name: The service survives the loss of etcd
-        run: sudo playdead drill --etcd --out record --request ./works.sh -- ./service
+        run: sudo playdead drill --etcd --strict --jobs 4 --every 500ms --out record --request ./works.sh -- ./service
+
+      - name: Show the drill's summary
+        if: always() && hashFiles('record/summary.md') != ''
+        run: cat record/summary.md >>"$GITHUB_STEP_SUMMARY"
+
+      - name: Upload the drill's record
+        if: always()
+        uses: actions/upload-artifact@v7
+        with:
+          name: drill-record
+          path: record
 
       - name: Start an etcd cluster
         run: sudo playdead lab up --etcd 3

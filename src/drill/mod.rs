@@ -2,12 +2,13 @@
 //!
 //! `spec` derives the rounds from the options, and `check` validates their faults. `split` divides the rounds of
 //! `--etcd` among the jobs, and `job` schedules them. `round` executes one, `client` records what the client does, and
-//! `judge` turns that into a verdict. `etcd` is the cluster of `--etcd`.
+//! `judge` turns that into a result. `gate` decides whether the result counts. `etcd` is the cluster of `--etcd`.
 
 mod check;
 mod client;
 mod context;
 mod etcd;
+mod gate;
 mod job;
 mod judge;
 mod round;
@@ -21,6 +22,7 @@ use anyhow::{Context, Result};
 pub(crate) use self::check::{check, list_etcd_rounds};
 pub(crate) use self::context::Setup;
 pub(crate) use self::etcd::{Etcd, LabConditions, RequestNamespace, check_space_for_labs};
+pub(crate) use self::gate::Gate;
 use self::job::{Job, RoundEnd};
 #[cfg(test)]
 pub(crate) use self::judge::etcd::Recording;

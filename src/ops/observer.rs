@@ -1,5 +1,6 @@
 //! Observes a client's sockets, in this process or in the root session.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use anyhow::Result;
@@ -65,6 +66,10 @@ impl ObserverHandle {
 
     pub(crate) fn is_peer_absent(&mut self) -> Result<bool> {
         self.call(ObserverCall::IsPeerAbsent, |observer| observer.is_peer_absent())
+    }
+
+    pub(crate) fn processes(&mut self) -> Result<BTreeSet<ProcessId>> {
+        self.call(ObserverCall::Processes, |observer| observer.processes())
     }
 
     pub(crate) fn sample(&mut self) -> Result<Sample> {

@@ -117,8 +117,10 @@ pub(crate) enum Event {
         text: String,
     },
     Client {
+        begin_ms: f64,
         successes: Vec<[f64; 2]>,
         errors: Vec<[f64; 2]>,
+        gaps: Vec<[f64; 2]>,
         marks: Vec<Mark>,
         output: String,
     },

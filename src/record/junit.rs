@@ -1,6 +1,10 @@
-//! Writes `junit.xml`, with one test case per step and one for the whole run.
+//! Writes `junit.xml`, with one test case per step or round, and one for the whole run.
+//!
+//! A CI server follows a test case by its name. The position of a round and the number of its turns change between runs,
+//! so neither is part of a name.
 
 use std::collections::{HashMap, HashSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,44 +12,105 @@ use anyhow::Result;
 use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
 
 use super::event::RunResult;
-use super::story::Story;
+use super::round::RoundReport;
+use super::story::{Step, Story, step_order};
 
-/// `outputs` are those of the steps' commands.
-pub(super) fn junit(story: &Story, outputs: &HashMap<String, Arc<str>>) -> Result<String> {
+/// The output of each step's command.
+type Outputs = HashMap<String, Arc<str>>;
+
+pub(super) fn junit(story: &Story, outputs: &Outputs) -> Result<String> {
     let mut suite = TestSuite::new(xml_text(story.name));
     suite.add_property(("seed", story.seed.to_string().as_str())).set_time(seconds(story.end));
     if let Some(command) = story.replay {
         suite.add_property(("replay", command));
     }
-    let mut add = |name: String, status, ms, output: &str| {
-        let mut case = TestCase::new(xml_text(&name), status);
-        case.set_classname(xml_text(story.name)).set_time(seconds(ms));
-        if !output.is_empty() {
-            case.set_system_out(xml_text(output));
-        }
-        suite.add_test_case(case);
+
+    let mut cases = match &story.drill {
+        Some(drill) => round_cases(story, &drill.round_names, outputs),
+        None => step_cases(story, outputs),
     };
-    for step in &story.steps {
-        let status = match step.reason() {
-            _ if step.end.is_none() => status(RunResult::Interrupted, "the step did not finish"),
-            None => TestCaseStatus::success(),
-            Some(why) => status(RunResult::Unmet, &why),
-        };
-        let took = story.duration(step).unwrap_or_default();
-        // The step's observations, followed by its command's output.
-        let printed = outputs.get(step.id).filter(|printed| !printed.is_empty());
-        let output =
-            story.results(step).into_iter().chain(printed.map(ToString::to_string)).collect::<Vec<_>>().join("\n");
-        add(format!("{} {}", step.id, step.text), status, took, &output);
+    let mut whole = TestCase::new("the whole scenario", overall_status(story));
+    whole.set_time(seconds(story.end));
+    cases.push(whole);
+    for mut case in cases {
+        case.set_classname(xml_text(story.name));
+        suite.add_test_case(case);
     }
-    let begun: HashSet<_> = story.steps.iter().map(|step| step.id).collect();
-    for [id, text] in story.plan.iter().filter(|[id, _]| !begun.contains(id.as_str())) {
-        add(format!("{id} {text}"), TestCaseStatus::skipped(), 0.0, "");
-    }
-    add("the whole scenario".into(), overall_status(story), story.end, "");
+
     let mut report = Report::new("playdead");
     report.set_time(seconds(story.end)).add_test_suite(suite);
     Ok(escape_newlines_in_replay(&report.to_string()?))
+}
+
+fn step_cases(story: &Story, outputs: &Outputs) -> Vec<TestCase> {
+    let mut cases = Vec::new();
+    for step in &story.steps {
+        cases.push(case(story, &format!("{} {}", step.id, step.text), &[step], outputs));
+    }
+    let begun: HashSet<_> = story.steps.iter().map(|step| step.id).collect();
+    for [id, text] in story.plan.iter().filter(|[id, _]| !begun.contains(id.as_str())) {
+        cases.push(case(story, &format!("{id} {text}"), &[], outputs));
+    }
+    cases
+}
+
+fn round_cases(story: &Story, names: &[&str], outputs: &Outputs) -> Vec<TestCase> {
+    let mut cases = Vec::new();
+    for (number, name) in (1..).zip(names) {
+        let turns: Vec<_> = story.steps.iter().filter(|step| step_order(step.id).starts_with(&[number])).collect();
+        cases.push(case(story, name, &turns, outputs));
+    }
+    cases
+}
+
+/// Its output has each step's observations, followed by what its command has printed.
+fn case(story: &Story, name: &str, steps: &[&Step], outputs: &Outputs) -> TestCase {
+    let mut took = 0.0;
+    let mut output = Vec::new();
+    for step in steps {
+        took += story.duration(step).unwrap_or_default();
+        output.extend(story.results(step));
+        output.extend(outputs.get(step.id).filter(|printed| !printed.is_empty()).map(ToString::to_string));
+    }
+
+    let mut case =
+        TestCase::new(xml_text(name), deciding_step(steps).map_or_else(TestCaseStatus::skipped, step_status));
+    case.set_time(seconds(took));
+    if !output.is_empty() {
+        case.set_system_out(xml_text(&output.join("\n")));
+    }
+    case
+}
+
+/// A turn with a problem decides its round. A skipped one does so only if no other has passed.
+fn deciding_step<'a>(steps: &[&'a Step<'a>]) -> Option<&'a Step<'a>> {
+    let problem = steps
+        .iter()
+        .find(|step| step.end.is_none() || step.failed.is_some() || step.round().is_some_and(|round| round.accepted));
+    let passed = steps.iter().find(|step| !step.is_waived());
+    problem.or(passed).or(steps.first()).copied()
+}
+
+fn step_status(step: &Step) -> TestCaseStatus {
+    if step.end.is_none() {
+        return status(RunResult::Interrupted, "the step did not finish");
+    }
+    match (step.round(), step.reason()) {
+        (Some(round), Some(why)) if round.fails_drill() => with_details(status(RunResult::Unmet, &why), round),
+        (_, Some(why)) => status(RunResult::Unmet, &why),
+        (Some(round), None) if step.is_waived() => {
+            let mut skipped = TestCaseStatus::skipped();
+            skipped.set_message(xml_text(&round.explain_waiver()));
+            with_details(skipped, round)
+        }
+        (_, None) => TestCaseStatus::success(),
+    }
+}
+
+fn with_details(mut status: TestCaseStatus, round: &RoundReport) -> TestCaseStatus {
+    let details = round.details(Some(Path::new(""))).join("\n");
+    status.set_description(xml_text(&format!("{}\n{details}", round.describe_result())));
+    status
 }
 
 /// An XML parser reads a newline in an attribute as a space, which would change the command. quick-junit leaves it.
@@ -60,10 +125,8 @@ fn escape_newlines_in_replay(xml: &str) -> String {
 /// leaves that version behind.
 fn overall_status(story: &Story) -> TestCaseStatus {
     let Some(outcome) = story.outcome else { return status(RunResult::Interrupted, "the run did not finish") };
-    // The failures of steps are listed first.
-    let failed_steps = story.steps.iter().filter(|step| step.failed.is_some()).count();
-    let others = story.failed.get(failed_steps..).unwrap_or_default();
-    if outcome == RunResult::Unmet && failed_steps > 0 && others.is_empty() {
+    let others = story.other_failures();
+    if outcome == RunResult::Unmet && !story.failed.is_empty() && others.is_empty() {
         return TestCaseStatus::success();
     }
     status(outcome, &others.join("\n"))

@@ -3,6 +3,8 @@
 //! `events.jsonl` is the primary data, with one line appended per event. The other views are generated from the same
 //! events and replaced atomically, so a reader never sees a partial file.
 
+#[cfg(test)]
+mod drill_tests;
 mod event;
 mod excerpts;
 mod folder;
@@ -11,6 +13,7 @@ mod markdown;
 pub(crate) mod outcome;
 mod plain;
 mod round;
+mod round_text;
 mod story;
 mod summary;
 mod timed_output;
@@ -20,7 +23,7 @@ mod writer;
 pub(crate) use event::{Event, FORMAT, HealthEvidence, Mark, MemberState, Observed, RunResult, Stamped};
 pub(crate) use plain::{cut, json, line, plain};
 pub(crate) use round::{EtcdRound, EvidenceKind, MemberRoles, RoundReport, RoundResult, StuckConnection};
-pub(crate) use story::{background_failure, step_order};
+pub(crate) use story::{DrillReport, background_failure, step_order};
 pub(crate) use timed_output::OutputSample;
 pub(crate) use timeline::{truncate, wrapped};
 pub(crate) use writer::Record;

@@ -10,9 +10,6 @@ use serde_json::Value;
 use super::outcome::{CheckKind, Note, Outcome};
 use crate::id::ProcessId;
 
-/// Shorter pauses are common on a busy machine, and get no remark.
-const NOTABLE_PAUSE_MS: f64 = 500.0;
-
 /// Times are in milliseconds. Those about a fault are `None` in the round without one.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent fields of the JSON output")]
@@ -22,6 +19,11 @@ pub(crate) struct RoundReport {
     /// The nodes that the drill's roles stood for in this round.
     pub(crate) roles: BTreeMap<String, Vec<String>>,
     pub(crate) result: RoundResult,
+    /// Whether the round has not passed, and `--accept` excuses that.
+    pub(crate) accepted: bool,
+    /// Whether it has not passed because of the client or its requests, rather than the cluster, the fault or drill.
+    #[serde(skip)]
+    pub(crate) is_due_to_client: bool,
     /// Why the round did not pass.
     pub(crate) reasons: Vec<String>,
     pub(crate) hint: Option<String>,
@@ -101,6 +103,8 @@ pub(crate) struct EtcdRound {
     pub(crate) outcome: Outcome,
     /// The earlier round whose damage has appeared in this one.
     pub(crate) caused_by: Option<&'static str>,
+    /// The service's first line after the injection, if the round has `last_messages`.
+    pub(crate) first_message: Option<String>,
     /// What the service printed last in a round that has not passed.
     pub(crate) last_messages: Vec<String>,
     /// The file of the record that has all of its output.
@@ -125,7 +129,7 @@ pub(crate) enum RoundResult {
     Failed,
     /// The fault matched no traffic or ended early, or a pause of drill could have decided the round.
     Untested,
-    /// The failure cannot affect this type of client, so the round was not run.
+    /// The round proves nothing, and the drill may pass without it.
     Skipped,
 }
 
@@ -186,41 +190,14 @@ impl RoundReport {
             Outcome::Unavailable(_) => etcd.unavailable = true,
             _ => {}
         }
+        let is_due_to_client = outcome.is_due_to_service();
         etcd.outcome = outcome;
-        Self { result, reasons: wording.reasons, hint: wording.hint, etcd: Some(etcd), ..self }
+        Self { result, is_due_to_client, reasons: wording.reasons, hint: wording.hint, etcd: Some(etcd), ..self }
     }
 
-    /// What the times do not show, one sentence each.
-    pub(crate) fn remarks(&self) -> Vec<String> {
-        let is_passed = self.result == RoundResult::Passed;
-        let with_timer = |stuck: &StuckConnection| format!("{stuck} ({})", stuck.describe_timer());
-        let hung = self.stuck.first().map_or("the client".into(), with_timer);
-        let source = self.failover_to.or(self.moved_to);
-        let has_fault = self.packets.is_some();
-        let roles = self.roles.iter().map(|(role, nodes)| format!("{role} = {}", nodes.join(", ")));
-        let idle = self.idle_connections;
-        let line = self.failover_line.as_ref();
-        let restart = if self.etcd.is_none() || is_passed { self.exited.as_ref() } else { None };
-        let remarks = [
-            (is_passed && self.hung)
-                .then(|| format!("{hung} hung until the heal; --notice-within would fail this round")),
-            restart.map(|exited| format!("drill restarted the client, which {exited}")),
-            self.partly_down.then(|| format!("errors continued between the successes; this round had {}", self.errors)),
-            source.map(|endpoint| format!("under the fault, the client exchanged data with {endpoint}")),
-            line.map(|line| format!("counted as a success under the fault: {line}")),
-            (idle > 0).then(|| {
-                format!(
-                    "dead idle connections: {idle}; the client notices only when it writes, so a quiet watch never does"
-                )
-            }),
-            self.missing_evidence.as_ref().map(|reason| format!("judged by output only: {reason}")),
-            (self.paused_ms >= NOTABLE_PAUSE_MS && self.result != RoundResult::Untested).then(|| {
-                format!("drill itself was paused for {:.2} s, so the times are less exact", self.paused_ms / 1e3)
-            }),
-            self.hint.as_ref().map(|hint| format!("hint: {hint}")),
-        ];
-        let remarks = remarks.into_iter().flatten();
-        if has_fault { roles.chain(remarks).collect() } else { remarks.collect() }
+    /// Whether the round keeps the drill from passing.
+    pub(crate) fn fails_drill(&self) -> bool {
+        matches!(self.result, RoundResult::Failed | RoundResult::Untested) && !self.accepted
     }
 
     pub(super) fn texts(&mut self) -> Vec<&mut String> {
@@ -230,22 +207,5 @@ impl RoundReport {
             .chain(&mut self.failover_line)
             .chain(&mut self.exited)
             .collect()
-    }
-
-    /// The measurements and the remarks in one line.
-    pub(super) fn summary(&self) -> String {
-        let time = |ms: f64| format!("{:.2} s", ms / 1e3);
-        let first_error = self.first_error_ms.zip(self.first_error.as_ref());
-        let etcd = self.etcd.as_ref().filter(|etcd| !etcd.each_second.is_empty());
-        let parts = [
-            etcd.map(|etcd| format!("{} {} {}", etcd.roles.members.join(","), etcd.each_second, etcd.summary)),
-            Some(format!("successes: {}, errors: {}", self.successes, self.errors)),
-            first_error.map(|(ms, message)| format!("first error after {} ({message})", time(ms))),
-            self.closed_ms.map(|ms| format!("closed its connections after {}", time(ms))),
-            Some(format!("longest gap {}", time(self.longest_gap_ms))),
-            self.recovery_ms.map(|ms| format!("recovered in {}", time(ms))),
-            self.recovery_successes.map(|count| format!("consecutive successes at the end: {count}")),
-        ];
-        parts.into_iter().flatten().chain(self.remarks()).collect::<Vec<_>>().join("; ")
     }
 }

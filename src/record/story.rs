@@ -29,6 +29,18 @@ pub(super) struct Story<'a> {
     /// `None` if the run is still in progress or was killed.
     pub(super) outcome: Option<RunResult>,
     pub(super) failed: &'a [String],
+    /// `None` for a scenario.
+    pub(super) drill: Option<DrillReport>,
+}
+
+/// What the terminal shows of a drill.
+pub(crate) struct DrillReport {
+    /// All planned rounds. The second one has the steps 2, 2.2 and so on.
+    pub(crate) round_names: Vec<&'static str>,
+    /// The table and the details below it.
+    pub(crate) body: String,
+    /// `None` until the drill has ended.
+    pub(crate) verdict: Option<String>,
 }
 
 #[derive(Default)]
@@ -116,7 +128,12 @@ impl Step<'_> {
 
     /// An untested round also counts as a failed step, but it has found no defect.
     pub(super) fn is_untested(&self) -> bool {
-        self.round().is_some_and(|round| round.result == RoundResult::Untested)
+        self.round().is_some_and(|round| round.result == RoundResult::Untested && !round.accepted)
+    }
+
+    /// Whether the step is a round that was skipped or accepted, and so has neither passed nor failed.
+    pub(super) fn is_waived(&self) -> bool {
+        !self.has_failed() && self.round().is_some_and(|round| round.result != RoundResult::Passed)
     }
 
     /// Why the step has not passed.
@@ -168,10 +185,12 @@ impl<'a> Story<'a> {
             story.add(stamped, steps.get(&id).copied());
         }
         story.mark_failed_commands(&steps);
-        if story.has_client() {
-            story.steps.sort_by_key(|step| step_order(step.id));
-        }
         story
+    }
+
+    pub(super) fn set_drill(&mut self, report: DrillReport) {
+        self.steps.sort_by_key(|step| step_order(step.id));
+        self.drill = Some(report);
     }
 
     /// A background command outlives its step, so its failure appears only in the final list, as `step ID, ...`.
@@ -327,8 +346,10 @@ impl<'a> Story<'a> {
         results
     }
 
-    pub(super) fn has_client(&self) -> bool {
-        self.events.iter().any(|stamped| matches!(stamped.event, Event::Client { .. }))
+    /// The failures that belong to no step, such as those of the cleanup. They follow those of the steps.
+    pub(super) fn other_failures(&self) -> &[String] {
+        let failed_steps = self.steps.iter().filter(|step| step.failed.is_some()).count();
+        self.failed.get(failed_steps..).unwrap_or_default()
     }
 
     /// Whether untested rounds are the only reason why the run has not passed.
@@ -350,9 +371,6 @@ impl<'a> Story<'a> {
     }
 
     pub(super) fn verdict(&self) -> &'static str {
-        if self.is_untested() {
-            return "a round was UNTESTED";
-        }
         self.outcome.map_or("no result: still running or killed", RunResult::text)
     }
 
@@ -384,49 +402,6 @@ mod tests {
         let outputs = HashMap::new();
         let drawn = [summary::summary(&story), junit::junit(&story, &outputs).unwrap(), timeline::svg(&story)];
         assert!(drawn.iter().all(|drawn| drawn.contains("1.19999.1")));
-    }
-
-    /// The summary, the `junit.xml` and the timeline of a drill whose rounds have not passed.
-    fn views_of_drill(results: &[RoundResult]) -> [String; 3] {
-        let mut events = Vec::new();
-        let mut failed = Vec::new();
-        for (number, &result) in (1_u32..).zip(results) {
-            for event in [
-                Event::Begin { text: "dead-host".into(), late_ms: None },
-                Event::Round(Box::new(RoundReport { result, ..RoundReport::default() })),
-                Event::End { took_ms: 0.0, failed: Some(format!("reason {number}")) },
-            ] {
-                events.push(Stamped { ms: 0.0, wall: String::new(), step: Some(number.to_string()), event });
-            }
-            failed.push(format!("step {number}, dead-host: reason {number}"));
-        }
-        let event = Event::Finish { outcome: RunResult::Unmet, failed };
-        events.push(Stamped { ms: 0.0, wall: String::new(), step: None, event });
-
-        let story = Story::new(&events);
-        [summary::summary(&story), junit::junit(&story, &HashMap::new()).unwrap(), timeline::svg(&story)]
-    }
-
-    #[test]
-    fn no_view_calls_an_untested_round_failed() {
-        let [summary, junit, timeline] = views_of_drill(&[RoundResult::Untested]);
-        assert!(summary.starts_with("# scenario: a round was UNTESTED"), "{summary}");
-        assert!(junit.contains(r#"<failure message="UNTESTED: reason 1""#), "{junit}");
-        assert!(timeline.contains("? UNTESTED: scenario"), "{timeline}");
-        for view in [summary, timeline] {
-            assert!(view.contains("UNTESTED: reason 1") && view.contains("UNTESTED: step 1,"), "{view}");
-            assert!(!view.contains("FAILED") && !view.contains('✗'), "{view}");
-        }
-    }
-
-    #[test]
-    fn an_untested_round_does_not_hide_a_failed_one() {
-        let [summary, junit, timeline] = views_of_drill(&[RoundResult::Untested, RoundResult::Failed]);
-        for text in ["an expectation was not met", "UNTESTED: reason 1", "FAILED: reason 2", "**step 2,"] {
-            assert!(summary.contains(text), "{summary}");
-        }
-        assert!(junit.contains(r#"<failure message="reason 2""#), "{junit}");
-        assert!(timeline.contains("✗ FAILED: scenario"), "{timeline}");
     }
 
     #[test]

@@ -1,20 +1,25 @@
 //! The Markdown summary for a CI page: a verdict and tables.
 
+use std::collections::HashSet;
 use std::fmt::Write;
 
 use super::event::{Event, MemberState};
 use super::markdown::{cell, code_block, inline, paragraph};
-use super::story::{Step, Story};
+use super::story::{DrillReport, Step, Story};
 
 /// Summarizes the run: its steps, failures and main timings.
 pub(super) fn summary(story: &Story) -> String {
+    if let Some(report) = &story.drill {
+        return drill_summary(story, report);
+    }
+
     let mut text = format!("# {}: {}\n\n", inline(story.name), story.verdict());
     if !story.about.is_empty() {
         let _ = writeln!(text, "{}\n", paragraph(story.about));
     }
     let _ = writeln!(text, "Seed {}, {:.1} s.", story.seed, story.end / 1e3);
     if let Some(command) = story.replay {
-        let _ = writeln!(text, "\nTo replay this storm:\n\n{}", code_block(command));
+        let _ = writeln!(text, "\nTo replay this storm:\n\n{}", code_block("sh", command));
     }
     // The notes of steps are in their rows.
     for stamped in story.events.iter().filter(|stamped| stamped.step.is_none()) {
@@ -31,13 +36,50 @@ pub(super) fn summary(story: &Story) -> String {
         "| step | start | duration | action | result |\n| ---: | ---: | ---: | --- | --- |",
         steps(story),
     ));
-    let head = "| name | nodes | fault | start | duration | packets matched (all namespaces) |\n\
-                | --- | --- | --- | ---: | ---: | --- |";
-    text.push_str(&table("## Faults\n\n", head, faults(story)));
+    text.push_str(&fault_table(story));
     text.push_str(&table("## Leaders\n\n", "| elected at | leader | term |\n| ---: | --- | ---: |", leaders(story)));
     let head = "| member | checked from | with quorum | live, no quorum seen | silent | unknown |\n\
                 | --- | --- | ---: | ---: | ---: | ---: |";
     text + &table(&format!("## Members\n\nFrom {}.\n\n", story.evidence_text()), head, members(story))
+}
+
+/// The terminal's report, with the errors and notes that drill prints on stderr.
+fn drill_summary(story: &Story, report: &DrillReport) -> String {
+    let verdict = report.verdict.as_deref().unwrap_or(story.verdict());
+    let (headline, remarks) = verdict.split_once("; ").unwrap_or((verdict, ""));
+    let mut text = format!("# {}: {}\n\n", inline(story.name), inline(headline));
+    for remark in remarks.split_terminator("; ") {
+        let _ = writeln!(text, "- {}", inline(remark));
+    }
+    for step in story.steps.iter().filter(|step| step.round().is_none()) {
+        if let Some(error) = step.failed {
+            let _ = writeln!(text, "- **{}**: {}", inline(step.text), inline(error));
+        }
+    }
+    for error in story.other_failures() {
+        let _ = writeln!(text, "- **{}**", inline(error));
+    }
+
+    if !report.body.is_empty() {
+        let _ = writeln!(text, "\n{}", code_block("text", report.body.trim_end()));
+    }
+    let _ = writeln!(text, "\n{} It took {:.1} s.", paragraph(story.about), story.end / 1e3);
+
+    let mut notes = HashSet::new();
+    for stamped in story.events {
+        if let Event::Note { text: note } = &stamped.event
+            && notes.insert(note)
+        {
+            let _ = writeln!(text, "\nNote: {}", inline(note));
+        }
+    }
+    text + &fault_table(story)
+}
+
+fn fault_table(story: &Story) -> String {
+    let head = "| name | nodes | fault | start | duration | packets matched (all namespaces) |\n\
+                | --- | --- | --- | ---: | ---: | --- |";
+    table("## Faults\n\n", head, faults(story))
 }
 
 /// Writes nothing if there are no rows.
@@ -61,7 +103,7 @@ fn steps(story: &Story) -> Vec<[String; 5]> {
         let took = story.duration(step).map_or_else(String::new, seconds);
         let mut results = story.results(step);
         if let Some(reason) = step.reason() {
-            results.push(if step.is_untested() { reason } else { format!("FAILED: {reason}") });
+            results.push(format!("FAILED: {reason}"));
         }
         [step.id.to_owned(), seconds(step.begin), took, step.text.to_owned(), results.join("; ")]
     };

@@ -3,17 +3,17 @@
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, anyhow};
 use nix::unistd::User;
 
-use super::event::{Event, Stamped};
+use super::event::{Event, RunResult, Stamped};
 use super::excerpts::Excerpts;
 use super::folder::Folder;
 use super::plain::{json, plain};
-use super::story::Story;
+use super::story::{DrillReport, Story};
 use super::timed_output::{OutputSample, timed_lines};
 use super::{junit, summary, timeline};
 use crate::linux::thread::lock;
@@ -21,6 +21,9 @@ use crate::mask::Masked;
 
 /// Minimum interval between updates of the views during a run.
 const BETWEEN_VIEWS: Duration = Duration::from_secs(1);
+
+/// Renders a drill's report from its events so far, and from its outcome once it has one.
+type DrillReporter = Box<dyn Fn(&[Stamped], Option<RunResult>) -> DrillReport + Send + Sync>;
 
 /// A record: in memory, and in a directory if there is one.
 #[derive(Clone)]
@@ -35,6 +38,7 @@ struct Shared {
     inner: Mutex<Inner>,
     /// Keeps threads from replacing a view at the same time.
     writing_views: Mutex<()>,
+    drill_reporter: OnceLock<DrillReporter>,
 }
 
 struct Inner {
@@ -73,9 +77,19 @@ impl Record {
             listener: Box::new(listener),
         };
         Ok(Self {
-            shared: Arc::new(Shared { folder, inner: Mutex::new(inner), writing_views: Mutex::default() }),
+            shared: Arc::new(Shared {
+                folder,
+                inner: Mutex::new(inner),
+                writing_views: Mutex::default(),
+                drill_reporter: OnceLock::new(),
+            }),
             step: None,
         })
+    }
+
+    /// Makes this the record of a drill, whose views show the same report as the terminal.
+    pub(crate) fn set_drill_reporter(&self, reporter: DrillReporter) {
+        self.shared.drill_reporter.get_or_init(|| reporter);
     }
 
     /// A handle whose events all belong to this step, so that steps can run at the same time.
@@ -216,7 +230,10 @@ impl Record {
         let start = Instant::now();
         let events = self.events();
         let outputs = self.lock().excerpts.by_step.clone();
-        let story = Story::new(&events);
+        let mut story = Story::new(&events);
+        if let Some(reporter) = self.shared.drill_reporter.get() {
+            story.set_drill(reporter(&events, story.outcome));
+        }
         match junit::junit(&story, &outputs) {
             Ok(text) => drop(self.put("junit.xml", &mut plain(&text).as_bytes())),
             Err(error) => self.lock().keep(&error),

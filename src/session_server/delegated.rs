@@ -128,6 +128,7 @@ fn call_observer(slot: &mut Option<ObserverHandle>, call: ObserverCall) -> Resul
         ObserverCall::Follow(endpoints) => json!(observer.follow(&endpoints)?),
         ObserverCall::Unfollow => json!(observer.unfollow()?),
         ObserverCall::IsPeerAbsent => json!(observer.is_peer_absent()?),
+        ObserverCall::Processes => json!(observer.processes()?),
         ObserverCall::Sample => json!(observer.sample()?),
         ObserverCall::End => json!(slot.take().map(drop)),
     })

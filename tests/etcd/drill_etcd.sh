@@ -21,7 +21,7 @@ test_one_command_runs_the_service_in_a_lab_as_the_caller_and_removes_the_lab() {
     'drill: passed; not run: hung-process, ' 'start-alone, restore, --always, --when-alone ['
   endpoints=10.77.0.11:2379,10.77.0.12:2379,10.77.0.13:2379
   grep -rqF "$(as_tester id -u) $endpoints $endpoints" record
-  grep -q 'name="2 dead-process"' record/junit.xml
+  grep -q 'name="dead-process"' record/junit.xml
   grep -q '2 dead-process' record/timeline.svg
   has_no_lab
 }

@@ -48,7 +48,7 @@ test_two_jobs_give_one_report_in_the_serial_order() {
   holds '[.rounds[1:][].log] == ["output/2.txt", "output/3.txt", "output/4.txt"] and (.failed | length == 1)'
   has_two_separate_copies
 
-  [ "$(grep -oP '<testcase name="\K[0-9.]+' record/junit.xml | xargs)" = '1 1.2 2 3 4' ]
+  [ "$(grep -oP '<testcase name="\K[a-z-]+(?=")' record/junit.xml | xargs)" = 'no-fault all-silent all-refused dead-process' ]
   [ "$(grep -l 'starting the service' record/output/* | xargs)" = 'record/output/1.2.txt record/output/1.txt' ]
   grep -q '^| drill-.*-job2 ' record/summary.md
   diff <(sort record/work/job{1,2}/copy) <(sort -u /run/copies)
@@ -61,7 +61,7 @@ test_an_error_in_one_job_ends_the_drill() {
     ./copy.sh sh -c 'mkdir /run/fixed && exec ./agent.py'
   grep -q 'job [12]: .*/run/fixed.*move it into $PLAYDEAD_WORK' drill.log
   holds '.outcome == "broken" and .rounds[0].kind == "no-fault" and all(.rounds[]; .kind | startswith("all-") | not)'
-  grep -A1 'name="5 all-silent"' record/junit.xml | grep -q '<skipped'
+  grep -A1 'name="all-silent"' record/junit.xml | grep -q '<skipped'
   has_left_nothing
 }
 

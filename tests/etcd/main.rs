@@ -24,6 +24,7 @@ testkit::shell_modules!(
     drill,
     drill_conditions,
     drill_etcd,
+    drill_gate,
     drill_jobs,
     drill_lab,
     drill_own_cluster,

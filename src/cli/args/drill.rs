@@ -89,6 +89,10 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "KIND", value_delimiter = ',')]
     #[arg(help = KINDS_HELP, long_help = kinds_long_help(), hide_possible_values = true)]
     pub(crate) kinds: Vec<String>,
+    /// Run these rounds, but exit with 0 if the client fails them.
+    #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "ROUND", value_delimiter = ',')]
+    #[arg(hide_possible_values = true)]
+    accept: Vec<String>,
     /// How long each fault lasts [default: 10s].
     ///
     /// drill extends a fault if it needs more time to check --notice-within, --max-gap or --stuck-within. power-cycle
@@ -331,29 +335,49 @@ fn check_command(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
+fn find_kinds(option: &str, names: &[String]) -> Result<Vec<DrillKind>, Usage> {
+    let find =
+        |name: &String| DrillKind::from_str(name, true).map_err(|_| Usage(format!("{option} {name} needs --etcd")));
+    names.iter().map(find).collect()
+}
+
+fn find_plan(name: &str, has_private_lab: bool) -> Result<&'static Plan, Usage> {
+    let all = Plan::all(has_private_lab);
+    all.iter().copied().find(|plan| plan.name.eq_ignore_ascii_case(name)).ok_or_else(|| {
+        let known: Vec<_> = all.iter().map(|plan| plan.name).collect();
+        Usage(format!("{name} is not a round of --etcd; rounds: {}", known.join(", ")))
+    })
+}
+
 impl DrillArgs {
-    /// The value of `--kinds` for a drill of one peer.
+    /// The rounds of a drill of one peer: those of `--kinds`, or else the default and the accepted ones.
     pub(crate) fn peer_kinds(&self) -> Result<Vec<DrillKind>, Usage> {
-        let parse =
-            |name: &String| DrillKind::from_str(name, true).map_err(|_| Usage(format!("--kinds {name} needs --etcd")));
-        self.kinds.iter().map(parse).collect()
+        if self.kinds.is_empty() {
+            return Ok([DrillKind::DEFAULT.into(), find_kinds("--accept", &self.accept)?].concat());
+        }
+        find_kinds("--kinds", &self.kinds)
     }
 
-    /// The value of `--kinds` for `--etcd`.
+    /// The same for `--etcd`.
     pub(crate) fn plans(&self, has_private_lab: bool) -> Result<Vec<&'static Plan>, Usage> {
-        let all = Plan::all(has_private_lab);
-        let mut plans: Vec<&Plan> = Vec::new();
-        for name in &self.kinds {
-            let Some(plan) = all.iter().find(|plan| plan.name.eq_ignore_ascii_case(name)) else {
-                let known: Vec<_> = all.iter().map(|plan| plan.name).collect();
-                return Err(Usage(format!("{name} is not a round of --etcd; rounds: {}", known.join(", "))));
-            };
+        let mut plans = if self.kinds.is_empty() { Plan::defaults(has_private_lab) } else { Vec::new() };
+        let names = if self.kinds.is_empty() { &self.accept } else { &self.kinds };
+        for name in names {
+            let plan = find_plan(name, has_private_lab)?;
             if !plans.iter().any(|earlier| earlier.name == plan.name) {
                 plans.push(plan);
             }
         }
         plans.sort_by_key(|plan| plan.starts_service());
-        Ok(if plans.is_empty() { Plan::defaults(has_private_lab) } else { plans })
+        Ok(plans)
+    }
+
+    /// The rounds of `--accept`, by their names in the report.
+    pub(crate) fn accepted(&self) -> Result<Vec<&'static str>, Usage> {
+        if self.etcd.is_some() {
+            return self.accept.iter().map(|name| Ok(find_plan(name, true)?.name)).collect();
+        }
+        Ok(find_kinds("--accept", &self.accept)?.into_iter().map(DrillKind::name).collect())
     }
 
     pub(crate) fn jobs(&self) -> usize {

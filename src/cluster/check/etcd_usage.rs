@@ -16,12 +16,16 @@ pub(crate) struct Watches {
     pub(crate) open: u64,
     /// The watch streams and v2 watches that the member's process has ever accepted.
     pub(crate) started: u64,
+    /// The watch streams that have been closed, if the member reports that.
+    pub(crate) closed: Option<u64>,
     /// The events that it has sent to watches of the v3 API.
     #[serde(default)]
     pub(crate) events: u64,
     /// The messages that it has received on watch streams. Most create a watch, and each gets one response.
     #[serde(default)]
     pub(crate) requests: u64,
+    /// Whether `requests` also counts the end of each stream, as it does from etcd 3.6 on.
+    pub(crate) counts_stream_ends: bool,
     /// All messages that it has sent on watch streams.
     #[serde(default)]
     pub(crate) responses: u64,
@@ -68,19 +72,30 @@ fn metric(metrics: &str, prefix: &str) -> Option<u64> {
     Some(line.rsplit(' ').next()?.parse::<f64>().ok()? as u64)
 }
 
-fn watch_metric(metrics: &str, name: &str) -> u64 {
-    metric(metrics, &format!(r#"{name}{{grpc_method="Watch",grpc_service="etcdserverpb.Watch""#)).unwrap_or_default()
+/// The sum over all status codes.
+fn watch_metric(metrics: &str, name: &str) -> Option<u64> {
+    let lines = metrics.lines().filter(|line| line.contains(r#"grpc_service="etcdserverpb.Watch""#));
+    lines.filter_map(|line| metric(line, name)).reduce(u64::saturating_add)
+}
+
+/// The major and the minor version.
+fn version(metrics: &str) -> Option<[u64; 2]> {
+    let (_, version) = metrics.split_once(r#"etcd_server_version{server_version=""#)?;
+    let mut numbers = version.split('.');
+    Some([numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?])
 }
 
 fn parse_watches(metrics: &str) -> Option<Watches> {
     let optional = |prefix| metric(metrics, prefix).unwrap_or_default();
     Some(Watches {
         open: metric(metrics, "etcd_debugging_mvcc_watcher_total ")? + optional("etcd_debugging_store_watchers "),
-        started: watch_metric(metrics, "grpc_server_started_total")
+        started: watch_metric(metrics, "grpc_server_started_total").unwrap_or_default()
             + optional("etcd_debugging_store_watch_requests_total "),
+        closed: watch_metric(metrics, "grpc_server_handled_total"),
         events: optional("etcd_debugging_mvcc_events_total "),
-        requests: watch_metric(metrics, "grpc_server_msg_received_total"),
-        responses: watch_metric(metrics, "grpc_server_msg_sent_total"),
+        requests: watch_metric(metrics, "grpc_server_msg_received_total").unwrap_or_default(),
+        counts_stream_ends: version(metrics) >= Some([3, 6]),
+        responses: watch_metric(metrics, "grpc_server_msg_sent_total").unwrap_or_default(),
         process_start: optional("process_start_time_seconds "),
         has_v2_client: optional("etcd_http_received_total{") > 0,
     })
@@ -122,17 +137,27 @@ grpc_server_started_total{grpc_method="Watch",grpc_service="grpc.health.v1.Healt
 grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 1.000003e+06
 grpc_server_msg_received_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 3
 grpc_server_msg_sent_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 8
+grpc_server_handled_total{grpc_code="Canceled",grpc_method="Watch",grpc_service="etcdserverpb.Watch"} 4
+grpc_server_handled_total{grpc_code="OK",grpc_method="Put",grpc_service="etcdserverpb.KV"} 9
+grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Watch",grpc_service="etcdserverpb.Watch"} 2
+etcd_server_version{server_version="3.5.16"} 1
 process_start_time_seconds 1.79869697535e+09"#;
         let v3 = Watches {
             open: 2,
             started: 1_000_003,
+            closed: Some(6),
             events: 5,
             requests: 3,
+            counts_stream_ends: false,
             responses: 8,
             process_start: 1_798_696_975,
             has_v2_client: false,
         };
         assert_eq!(parse_watches(metrics), Some(v3));
+        for version in ["3.6.0-rc.1", "3.7.1", "3.10.0", "4.0.0"] {
+            let expected = Watches { counts_stream_ends: true, ..v3 };
+            assert_eq!(parse_watches(&metrics.replace("3.5.16", version)), Some(expected));
+        }
 
         let with_v2 =
             format!("{metrics}\netcd_debugging_store_watchers 1\netcd_http_received_total{{method=\"GET\"}} 4");

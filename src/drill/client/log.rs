@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::messages::Messages;
+use super::resources::Resources;
 use crate::drill::judge::{Activity, Observed, Trace};
 use crate::drill::spec::{Class, Judge, Pattern, Patterns, Stream};
 use crate::linux::process::output::unnamed_file;
@@ -35,6 +36,8 @@ pub(in crate::drill) struct Log {
     pub(in crate::drill) missed_error: Option<String>,
     /// Only with `--etcd`.
     pub(in crate::drill) messages: Option<Messages>,
+    /// Empty without `--etcd`.
+    pub(in crate::drill) resources: Resources,
     pub(in crate::drill) transcript: File,
     transcript_bytes: usize,
 }
@@ -85,6 +88,7 @@ impl Log {
             last_redirect: None,
             missed_error: None,
             messages: None,
+            resources: Resources::default(),
             transcript: unnamed_file().context("cannot create a temporary file for the client's output")?,
             transcript_bytes: 0,
         })
@@ -135,6 +139,15 @@ impl Log {
         });
         // The exit of a long-running client must follow its last lines, which may have been read after it.
         self.trace.add(if is_command { at } else { self.start.elapsed() }, observed);
+    }
+
+    /// Call this just before the injection.
+    pub(in crate::drill) fn keep_next_message(&mut self) {
+        self.messages.get_or_insert_default().is_after_injection = true;
+    }
+
+    pub(in crate::drill) fn first_message(&self) -> Option<String> {
+        self.messages.as_ref()?.first.as_deref().map(message)
     }
 
     pub(in crate::drill) fn last_messages(&self) -> Vec<String> {

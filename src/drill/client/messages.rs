@@ -1,4 +1,5 @@
-//! Keeps the last lines of a process. The line that explains a crash can be followed by a long stack trace.
+//! Keeps the lines of a process that may explain a failure: the first one after the injection, and the last ones. The
+//! line that explains a crash can be followed by a long stack trace.
 
 use std::collections::VecDeque;
 use std::sync::LazyLock;
@@ -18,6 +19,9 @@ static CRASH: LazyLock<Regex> = LazyLock::new(|| {
 
 #[derive(Default)]
 pub(in crate::drill) struct Messages {
+    /// The first line since the injection.
+    pub(super) first: Option<String>,
+    pub(super) is_after_injection: bool,
     recent: VecDeque<String>,
     /// The recent lines as they were at the latest line that looks like a crash.
     at_crash: Option<(Instant, VecDeque<String>)>,
@@ -25,6 +29,10 @@ pub(in crate::drill) struct Messages {
 
 impl Messages {
     pub(super) fn add(&mut self, line: &str) {
+        if self.is_after_injection && self.first.is_none() {
+            self.first = Some(line.to_owned());
+        }
+
         // Rust prints the message of a panic on the next line.
         let first_part = self.recent.back().filter(|last| last.ends_with(':') && last.starts_with("thread '"));
         let line = first_part.map_or_else(|| line.to_owned(), |first| format!("{first} {line}"));

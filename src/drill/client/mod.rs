@@ -7,6 +7,7 @@ mod messages;
 mod output;
 mod process;
 mod requests;
+mod resources;
 mod tls_variables;
 
 use std::net::SocketAddr;
@@ -22,6 +23,7 @@ pub(super) use self::messages::Messages;
 use self::process::{Launcher, Party, Process};
 pub(super) use self::requests::Overlap;
 use self::requests::Requests;
+pub(super) use self::resources::ResourceUse;
 use self::tls_variables::TlsVariables;
 use crate::cleanup::cancel::CancelToken;
 use crate::drill::context::RoundContext;
@@ -30,6 +32,7 @@ use crate::drill::judge::Observed;
 use crate::drill::spec::{Drill, Judge, Patterns};
 use crate::id::ProcessId;
 use crate::linux::process::Stat;
+use crate::linux::process::usage::Usage;
 use crate::linux::thread::lock;
 use crate::ops::{Inside, ObserverHandle};
 
@@ -41,6 +44,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(40);
 /// With many sockets or processes, the pause after a sample is this many times as long as the sample.
 const SAMPLE_PAUSE_FACTOR: u32 = 4;
 const MAX_SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
+const RESOURCE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Client {
     /// `None` for a service that is already running.
@@ -68,6 +72,8 @@ pub(super) struct Client {
     /// `None` after the round without a fault of `--etcd`.
     pub(super) startup: Option<Startup>,
     next_sample: Instant,
+    /// `None` without `--etcd`.
+    next_resource_reading: Option<Instant>,
     /// Whether to sample as often as possible, to measure the short connections of a command.
     pub(super) samples_densely: bool,
     /// The last line of the process that ended last.
@@ -124,6 +130,7 @@ impl Client {
             may_exit: false,
             startup: Some(Startup { judge }),
             next_sample: start,
+            next_resource_reading: drill.etcd.is_some().then_some(start),
             samples_densely: false,
             last_line: None,
         })
@@ -190,6 +197,11 @@ impl Client {
         if Instant::now() >= self.next_sample {
             self.poll_main_process();
             self.sample()?;
+        }
+        if self.next_resource_reading.is_some_and(|next| Instant::now() >= next) {
+            let usage = Usage::of(&self.launcher.observer.processes()?);
+            self.log().resources.add(self.now(), usage);
+            self.next_resource_reading = Some(Instant::now() + RESOURCE_INTERVAL);
         }
 
         let now = self.now();

@@ -110,6 +110,15 @@ impl<'a> History<'a> {
         self.header_number("revision")
     }
 
+    /// The events that all members have sent to watches.
+    pub(in crate::drill) fn count_events(&self) -> Result<u64> {
+        let mut events = 0;
+        for name in self.etcd.names() {
+            events += self.etcd.member(&name)?.watches()?.events;
+        }
+        Ok(events)
+    }
+
     pub(in crate::drill) fn raft_term(&self) -> Result<i64> {
         self.header_number("raft_term")
     }

@@ -109,6 +109,7 @@ fn undecided(report: RoundReport, trace: &Trace) -> RoundReport {
         result: RoundResult::Untested,
         reasons: vec![format!("drill itself was paused for {paused:.2} s, which could have decided this round")],
         hint: Some("drill was stopped or the machine is overloaded; repeat the round with --kinds".into()),
+        is_due_to_client: false,
         paused_ms,
         partial_recovery: false,
         hung: false,

@@ -10,6 +10,11 @@ use crate::fault::time::text;
 use crate::inject::describe_contacts;
 
 impl Evidence<'_> {
+    /// Whether the fault has lasted, and covered the whole client.
+    pub(super) fn has_fault_held(&self) -> bool {
+        self.fault.evidence.early_ends.is_empty() && self.sockets.outside_scope.is_none()
+    }
+
     /// The reasons why the round proves nothing.
     pub(super) fn untested(&self, doubt: Option<Doubt>, missed_error: Option<&String>) -> Vec<String> {
         let evidence = &self.fault.evidence;

@@ -177,6 +177,19 @@ impl Trace {
         streak
     }
 
+    /// The periods without a success that are longer than `stall`, for the timeline.
+    pub(in crate::drill) fn gaps(&self, from: Duration, to: Duration, stall: Duration) -> Vec<[Duration; 2]> {
+        let mut gaps = Vec::new();
+        let mut start = from;
+        for end in self.successes().filter(|at| (from..to).contains(at)).chain([to]) {
+            if self.pauses.unpaused(start, end) > stall {
+                gaps.push([start, end]);
+            }
+            start = end;
+        }
+        gaps
+    }
+
     /// The periods with errors or with successes, for the timeline. Samples closer than `gap` are joined.
     pub(in crate::drill) fn spans(&self, of_errors: bool, gap: Duration) -> Vec<[Duration; 2]> {
         let mut spans: Vec<[Duration; 2]> = Vec::new();

@@ -4,7 +4,7 @@ use super::measured::Measured;
 use super::overdue::stuck_connections;
 use super::stalls::Stall;
 use super::trace::TraceEvent;
-use super::{Assume, Evidence, Observed, ms};
+use super::{Assume, Doubt, Evidence, Observed, ms};
 use crate::drill::spec::DrillKind;
 use crate::record::{EvidenceKind, RoundReport, RoundResult};
 
@@ -57,7 +57,8 @@ impl<'a> Evidence<'a> {
         let report = self.measurements(&measured, &findings);
         if !untested.is_empty() {
             let hint = self.untested_hint(doubt);
-            return RoundReport { result: RoundResult::Untested, reasons: untested, hint, ..report };
+            let is_due_to_client = doubt == Some(Doubt::NoSource) && self.has_fault_held() && missed_error.is_none();
+            return RoundReport { result: RoundResult::Untested, is_due_to_client, reasons: untested, hint, ..report };
         }
 
         let is_unaffected =
@@ -70,6 +71,7 @@ impl<'a> Evidence<'a> {
         };
         RoundReport {
             result: if failures.is_empty() { RoundResult::Passed } else { RoundResult::Failed },
+            is_due_to_client: !failures.is_empty(),
             reasons: failures,
             hint: hint.map(str::to_owned),
             down_throughout: self.is_down_throughout(),

@@ -65,9 +65,8 @@ impl Execution<'_> {
         }
 
         // A command or a service has a connection that could be forgotten only if it was seen to keep one.
-        let is_optional = kind == DrillKind::Forgotten
-            && self.drill.kinds.is_empty()
-            && self.client.log().judge != Some(Judge::Lines);
+        let is_optional =
+            kind == DrillKind::Forgotten && !self.drill.gate.has_kinds && self.client.log().judge != Some(Judge::Lines);
         let longest_connection = {
             let sockets = &self.client.log().sockets;
             sockets.oldest_connection_age().max(sockets.longest_closed_lifetime())
@@ -96,7 +95,7 @@ impl Execution<'_> {
         if is_optional && report.result == RoundResult::Untested && evidence.has_found_no_connection() {
             return Ok(judge::skipped(kind));
         }
-        self.mark(&fault, &report);
+        self.mark(&fault, pace, &report);
         if report.failed_over || report.offline || report.moved_to.is_some() {
             return Ok(RoundReport { failover_line: last_success, ..report });
         }
@@ -253,8 +252,10 @@ impl Execution<'_> {
         Ok(Some(if is_in_middle { self.client.last_poll } else { start }))
     }
 
-    /// Adds the limits and the recovery to the timeline.
-    pub(super) fn mark(&mut self, fault: &FaultHistory, report: &RoundReport) {
+    /// Adds the gaps, the limits and the recovery to the timeline.
+    pub(super) fn mark(&mut self, fault: &FaultHistory, pace: Pace, report: &RoundReport) {
+        self.gaps = self.client.log().trace.gaps(fault.requested, fault.end, pace.stall());
+
         let limits = self.drill.limits;
         let start = fault.recovery_start();
         let marks = [

@@ -67,6 +67,8 @@ struct Execution<'a> {
     netlink_sockets: Sockets,
     /// Points in time for the timeline, with their labels.
     marks: Vec<(Duration, &'static str)>,
+    /// The periods without a success, also for the timeline.
+    gaps: Vec<[Duration; 2]>,
 }
 
 impl Round<'_> {
@@ -104,6 +106,7 @@ impl Round<'_> {
             client: &mut client,
             netlink_sockets: Sockets::default(),
             marks: Vec::new(),
+            gaps: Vec::new(),
         };
 
         execution.phase(if drill.command.is_some() { "starting the client" } else { "sending requests" });
@@ -145,11 +148,12 @@ impl Round<'_> {
     }
 }
 
-/// Returns the reasons of a round that has not passed as its failure.
+/// Returns the reasons of a round that fails the drill.
 fn record_report(context: &RoundContext, report: RoundReport) -> Result<(), Failure> {
-    let reasons = report.reasons.join("; ");
+    let report = context.setup.drill.gate.apply(report);
+    let result = if report.fails_drill() { Err(Failure::Unmet(report.reasons.join("; "))) } else { Ok(()) };
     context.record.add(Event::Round(Box::new(report)));
-    if reasons.is_empty() { Ok(()) } else { Err(Failure::Unmet(reasons)) }
+    result
 }
 
 /// The ports of the peers, and those of the cluster's members.
@@ -271,7 +275,14 @@ impl Execution<'_> {
         let spans = |of_errors| trace.spans(of_errors, TIMELINE_GAP).into_iter().map(|span| span.map(ms)).collect();
         let marks = self.marks.iter().map(|&(at, text)| Mark { ms: ms(at), text }).collect();
         let output = record.output(step, &log.transcript);
-        record.add(Event::Client { successes: spans(false), errors: spans(true), marks, output: output.clone() });
+        record.add(Event::Client {
+            begin_ms: ms(Duration::ZERO),
+            successes: spans(false),
+            errors: spans(true),
+            gaps: self.gaps.iter().map(|gap| gap.map(ms)).collect(),
+            marks,
+            output: output.clone(),
+        });
         output
     }
 }

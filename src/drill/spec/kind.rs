@@ -21,7 +21,7 @@ pub(crate) enum DrillKind {
 }
 
 impl DrillKind {
-    pub(super) const DEFAULT: [Self; 5] =
+    pub(crate) const DEFAULT: [Self; 5] =
         [Self::DeadProcess, Self::HungProcess, Self::DeadHost, Self::Forgotten, Self::PowerCycle];
 
     /// The failures of one peer that are not also the name of a fault.

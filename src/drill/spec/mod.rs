@@ -17,6 +17,7 @@ pub(crate) use self::patterns::{Pattern, Patterns};
 pub(super) use self::plan::{Complication, Demand, Effect, Need, Step};
 pub(crate) use self::plan::{Plan, Victims};
 pub(crate) use self::request::Request;
+use super::gate::Gate;
 use crate::cluster::Cluster;
 use crate::fault::time::seconds;
 use crate::fault::{Connections, FaultRequest, Kind, Lifetime, OpenConnections, ProgramScope, Shape, joined};
@@ -80,9 +81,6 @@ pub(crate) struct Service {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct EtcdOptions {
     pub(crate) plans: Vec<&'static Plan>,
-    /// Whether the drill would still test something without its start rounds.
-    pub(crate) may_skip_starts: bool,
-    pub(crate) is_selected_by_kinds: bool,
     pub(crate) setup: Option<String>,
     pub(crate) always: Option<String>,
     pub(crate) when_alone: Option<String>,
@@ -105,7 +103,7 @@ pub(crate) struct Drill {
     /// The name, peers and filters of every fault. Each round sets the kind.
     pub(crate) request: FaultRequest,
     pub(crate) selectors: Vec<TargetSelector>,
-    /// Empty means the default kinds. With `--etcd`, the faults that its rounds are made of.
+    /// With `--etcd`, the faults that its rounds are made of.
     pub(crate) kinds: Vec<DrillKind>,
     pub(crate) down: Duration,
     /// The delay of `slow` in each direction.
@@ -113,6 +111,7 @@ pub(crate) struct Drill {
     /// How long the client must succeed without interruption to count as working.
     pub(crate) settle: Duration,
     pub(crate) limits: Limits,
+    pub(crate) gate: Gate,
 }
 
 /// One run of the client.
@@ -144,15 +143,26 @@ impl Drill {
         {
             notes.push("--when-alone does not run; add all-refused or all-silent to --kinds".into());
         }
+        let mut unselected = self.gate.accepted.clone();
+        unselected.retain(|name| !self.round_names().contains(name));
+        if !unselected.is_empty() {
+            notes.push(format!("--accept has no effect on {}, which --kinds omits", unselected.join(", ")));
+        }
         notes
+    }
+
+    /// The `kind` of each round in its report, in order.
+    pub(crate) fn round_names(&self) -> Vec<&'static str> {
+        let mut names = vec!["no-fault"];
+        match &self.etcd {
+            Some(etcd) => names.extend(etcd.plans.iter().map(|plan| plan.name)),
+            None => names.extend(self.rounds().iter().filter_map(|round| round.kind).map(DrillKind::name)),
+        }
+        names
     }
 
     pub(super) fn peers(&self) -> String {
         joined(self.request.peers.iter().map(|peer| &peer.text), " ")
-    }
-
-    fn kinds(&self) -> &[DrillKind] {
-        if self.kinds.is_empty() { &DrillKind::DEFAULT } else { &self.kinds }
     }
 
     /// Validates the options without resolving any names.
@@ -186,7 +196,7 @@ impl Drill {
             // The members are not known yet.
             return Ok(());
         }
-        let mut requests = self.kinds().iter().flat_map(|kind| self.fault_requests(*kind));
+        let mut requests = self.kinds.iter().flat_map(|kind| self.fault_requests(*kind));
         requests.try_for_each(|request| cluster.check_request(&request))
     }
 
@@ -203,7 +213,7 @@ impl Drill {
     /// The round without a fault, and then one for each kind.
     pub(super) fn rounds(&self) -> Vec<Round<'_>> {
         let mut rounds = vec![Round { drill: self, number: 1, kind: None }];
-        for &kind in self.kinds() {
+        for &kind in &self.kinds {
             if !rounds.iter().any(|round| round.kind == Some(kind)) {
                 rounds.push(Round { drill: self, number: rounds.len() + 1, kind: Some(kind) });
             }
@@ -252,7 +262,7 @@ impl Round<'_> {
 
     /// A fault with the peers of the drill, also in the round without one.
     pub(super) fn example_fault(&self) -> FaultRequest {
-        self.for_this_round(self.drill.fault_requests(self.kind.unwrap_or(self.drill.kinds()[0])).swap_remove(0))
+        self.for_this_round(self.drill.fault_requests(self.kind.unwrap_or(self.drill.kinds[0])).swap_remove(0))
     }
 
     /// The hung process with which a power cycle begins. It acknowledges a request or a handshake, so that the client

@@ -27,6 +27,7 @@ use crate::id::ProcessId;
 use crate::linux::netlink::sockets::{Protocol, Socket};
 use crate::linux::netns::NetNs;
 use crate::linux::process::Stat;
+use crate::linux::process::table::ProcessTable;
 use crate::linux::snapshot::Snapshot;
 
 /// A name lookup says nothing about a client's work.
@@ -172,6 +173,15 @@ impl ClientObserver {
             }
         }
         Ok(true)
+    }
+
+    /// All processes that count as the client.
+    pub(crate) fn processes(&self) -> Result<BTreeSet<ProcessId>> {
+        let mut pids: BTreeSet<_> = self.processes.pids().collect();
+        for namespace in self.namespaces.iter().filter(|one| one.is_whole) {
+            pids.extend(ProcessTable::default().in_netns(namespace.ns.id()?));
+        }
+        Ok(pids)
     }
 
     fn replace_counters(&mut self) {

@@ -105,7 +105,7 @@ impl Processes {
         pids
     }
 
-    fn pids(&self) -> impl Iterator<Item = ProcessId> {
+    pub(super) fn pids(&self) -> impl Iterator<Item = ProcessId> {
         self.parts().flat_map(Part::pids).chain(self.departures.departed.iter().copied())
     }
 

@@ -12,6 +12,7 @@ pub(crate) mod signals;
 pub(crate) mod socket_tags;
 pub(crate) mod table;
 pub(crate) mod tool;
+pub(crate) mod usage;
 pub mod users;
 
 use std::collections::BTreeSet;

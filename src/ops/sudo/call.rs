@@ -76,6 +76,7 @@ pub(crate) enum ObserverCall {
     Follow(Vec<SocketAddr>),
     Unfollow,
     IsPeerAbsent,
+    Processes,
     Sample,
     End,
 }

@@ -77,13 +77,11 @@ pub(crate) enum Outcome {
     /// The service has not replaced a watch that etcd cancelled after a compaction.
     WatchCancelled,
     /// The service works again, but the requests would not notice if it had missed changes.
-    CatchUpUnproven {
-        is_skipped: bool,
-    },
+    CatchUpUnproven,
+    /// The same if no request could notice that, because the service watches only the keys that it writes itself.
+    WatchesOwnKeys,
     /// After its start, the service has shown only the values that were written later.
-    MissedFirstWrite {
-        is_skipped: bool,
-    },
+    MissedFirstWrite,
     KeysMissing(Shortage),
     /// For how long a connect to the failed member has waited.
     EndlessConnect(Duration),
@@ -108,10 +106,7 @@ pub(crate) enum Outcome {
         error: String,
     },
     /// The service does not work a second time, even without a fault.
-    StartsOnlyOnce {
-        error: String,
-        is_skipped: bool,
-    },
+    StartsOnlyOnce(String),
     /// The same for a service that runs and watches etcd again, so that its start script is not to blame.
     BrokenAfterRestart(String),
     /// In every start, the service has worked without contacting this failed member.
@@ -211,6 +206,15 @@ pub(crate) enum Note {
     },
     /// The ID and the TTL of each lease that drill has not ended.
     LongLeases(Vec<(String, Duration)>),
+    /// In percent of one core, including the time spent waiting for one.
+    Spins {
+        percent: u64,
+        usual_percent: u64,
+    },
+    Grows {
+        added_mib: u64,
+        usual_mib: u64,
+    },
     HiddenV2Keys,
     TokenRejected,
 }
@@ -233,6 +237,28 @@ impl Outcome {
         self.result_and_code().1
     }
 
+    /// See [`RoundReport::is_due_to_client`](super::RoundReport::is_due_to_client).
+    pub(super) fn is_due_to_service(&self) -> bool {
+        matches!(
+            self,
+            Self::Exited { .. }
+                | Self::CheckFailed { .. }
+                | Self::Disrupted { .. }
+                | Self::NotRecovered { .. }
+                | Self::LateDamage { .. }
+                | Self::Cached(_)
+                | Self::WatchesMissing(_)
+                | Self::NoEvents
+                | Self::WatchCancelled
+                | Self::CatchUpUnproven
+                | Self::MissedFirstWrite
+                | Self::KeysMissing(_)
+                | Self::EndlessConnect(_)
+                | Self::StartsOnlyOnce(_)
+                | Self::BrokenAfterRestart(_)
+        )
+    }
+
     fn result_and_code(&self) -> (RoundResult, &'static str) {
         match self {
             Self::Worked
@@ -243,12 +269,7 @@ impl Outcome {
             | Self::Started(_)
             | Self::Restarted { .. } => (Passed, "ok"),
             Self::NotUsed => (Skipped, "not-used"),
-            Self::StartsOnlyOnce { is_skipped, .. } => {
-                (if *is_skipped { Skipped } else { Untested }, "starts-only-once")
-            }
-            Self::CatchUpUnproven { is_skipped } | Self::MissedFirstWrite { is_skipped } => {
-                (if *is_skipped { Skipped } else { Untested }, "catch-up-unproven")
-            }
+            Self::WatchesOwnKeys => (Skipped, "catch-up-unproven"),
             Self::Exited { .. } => (Failed, "exited"),
             Self::CheckFailed { .. } => (Failed, "check-failed"),
             Self::Disrupted { breach: Breach::Gap(_), .. } => (Failed, "gap"),
@@ -277,6 +298,8 @@ impl Outcome {
             Self::EtcdUnused { .. } => (Untested, "etcd-unused"),
             Self::ServiceDown { .. } => (Untested, "service-down"),
             Self::BrokenAfterRestart(_) => (Untested, "broken-after-restart"),
+            Self::StartsOnlyOnce(_) => (Untested, "starts-only-once"),
+            Self::CatchUpUnproven | Self::MissedFirstWrite => (Untested, "catch-up-unproven"),
             Self::NotRun => (Untested, "not-run"),
         }
     }

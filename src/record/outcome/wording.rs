@@ -35,16 +35,6 @@ impl Wording {
     fn hint(self, text: impl Into<String>) -> Self {
         Self { hint: Some(text.into()), ..self }
     }
-
-    /// A skipped round has no reasons, so they become part of the hint.
-    fn skipped_if(mut self, is_skipped: bool) -> Self {
-        if is_skipped {
-            let mut parts = std::mem::take(&mut self.reasons);
-            parts.extend(self.hint);
-            self.hint = Some(parts.join("; "));
-        }
-        self
-    }
 }
 
 impl Outcome {
@@ -60,6 +50,8 @@ impl Outcome {
             Self::Restarted { is_start: false } => summary("after a restart"),
             Self::Restarted { is_start: true } => summary("after a restart").hint(MOVE_TO_SETUP),
             Self::NotUsed => summary("the service did not use it"),
+            Self::WatchesOwnKeys => summary("watches its own keys")
+                .hint("if the service also watches keys that others write, make --request write one and wait for it"),
 
             Self::Exited { when, exit } => summary("exited")
                 .reason(format!("{when}, the service {exit}"))
@@ -111,17 +103,15 @@ impl Outcome {
                      accepts that)",
                 )
                 .hint("read the keys again, drop the deleted ones, and watch from the revision of that read"),
-            Self::CatchUpUnproven { is_skipped } => summary("may have missed changes")
+            Self::CatchUpUnproven => summary("may have missed changes")
                 .reason("the request did not show that the service caught up after the outage")
                 .hint(
                     "use a --request that writes a watched key and waits, with no timeout of its own, until the \
                      service shows the new value",
-                )
-                .skipped_if(*is_skipped),
-            Self::MissedFirstWrite { is_skipped } => summary("may have missed changes")
+                ),
+            Self::MissedFirstWrite => summary("may have missed changes")
                 .reason("the service did not show a value that the request wrote while it started")
-                .hint("retry the first read until it succeeds; if the start script writes that key, move it to --setup")
-                .skipped_if(*is_skipped),
+                .hint("retry the first read until it succeeds; if the start script writes that key, move it to --setup"),
             Self::KeysMissing(shortage) => missing(*shortage, "keys with a lease")
                 .hint("when a lease has expired, get a new one and write its keys again; make --request test them"),
             Self::EndlessConnect(time) => summary("a connect did not time out")
@@ -160,10 +150,9 @@ impl Outcome {
             Self::ServiceDown { since, was_restarted: false, error } => summary("the service is down")
                 .reason(format!("the service has not worked since {since}: {error}"))
                 .hint("restart the service, and select the remaining rounds with --kinds"),
-            Self::StartsOnlyOnce { error, is_skipped } => summary("the service cannot be started twice")
+            Self::StartsOnlyOnce(error) => summary("the service cannot be started twice")
                 .reason(format!("a second start without a fault did not work: {error}"))
-                .hint(RUN_TWICE)
-                .skipped_if(*is_skipped),
+                .hint(RUN_TWICE),
             Self::BrokenAfterRestart(error) => summary("broken after a restart")
                 .reason(format!("after a restart without a fault, the service watched etcd but did not work: {error}"))
                 .hint("at each start, read all keys, and drop those that were deleted while the service was down"),
@@ -198,6 +187,16 @@ impl fmt::Display for Note {
                 }
                 write!(f, "drill did not end the leases with a TTL above 60s: {}", names.join(", "))
             }
+            Self::Spins { percent, usual_percent } => write!(
+                f,
+                "the service used or waited for {percent}% of a core during the failure, and {usual_percent}% without \
+                 a fault; look for a busy loop"
+            ),
+            Self::Grows { added_mib, usual_mib } => write!(
+                f,
+                "the service's memory grew by {added_mib} MiB during the failure, and was {usual_mib} MiB without a \
+                 fault; look for a leak"
+            ),
             Self::TokenRejected => f.write_str("etcd rejected the service's token; log in again after that error"),
             Self::HiddenV2Keys => {
                 f.write_str("drill cannot count or expire v2 keys whose path has a name that starts with _")
@@ -305,13 +304,15 @@ fn cause_hint(cause: &Cause) -> String {
         }
         Cause::NoTimeout { uses_v2: false } => {
             "give each request a deadline, and each watch a read timeout or a keepalive (in Go, DialKeepAliveTime \
-             plus DialKeepAliveTimeout), all below the limit; then reconnect to another member"
+             plus DialKeepAliveTimeout), all below the limit; then reconnect to another member; keep the keepalive \
+             interval above 5s (see docs/evidence/etcd-clients.md)"
         }
         Cause::NoTimeout { uses_v2: true } => {
             "give each request and each watch a deadline below the limit; then reconnect to another member"
         }
         Cause::SlowKeepalive => {
-            "the service sends keepalives, but gives up too late; keep their interval plus timeout below the limit"
+            "the service sends keepalives, but gives up too late; keep their interval plus timeout below the limit, \
+             but the interval above 5s (see docs/evidence/etcd-clients.md)"
         }
         Cause::KeepsTrying => {
             "the service keeps sending some requests to the failed member; avoid a member after an error or a timeout"

@@ -13,7 +13,7 @@ use svg::node::element::{Group, Line, Rectangle, Text, Title};
 use self::rounds::Chart;
 use self::rows::{Item, Row, Strip, rows};
 use self::style::{
-    BAD, COMMAND, FAILED, FAINT, FAULT, GOOD, INK, LEADER, MET, Paint, REAL, STRIP, UNTESTED, health_style,
+    BAD, COMMAND, FAILED, FAINT, FAULT, GAP, GOOD, INK, LEADER, MARK, MET, Paint, REAL, STRIP, UNTESTED, health_style,
 };
 use self::text::{describe_step, failures, verdict};
 pub(crate) use self::text::{truncate, wrapped};
@@ -51,7 +51,7 @@ impl Paint {
 pub(super) fn svg(story: &Story) -> String {
     let end = story.end.max(1.0);
     let chart =
-        if story.has_client() { rounds::chart(story) } else { Chart { start: 0.0, end, rows: rows(story, end) } };
+        if story.drill.is_some() { rounds::chart(story) } else { Chart { start: 0.0, end, rows: rows(story, end) } };
 
     let mut page = Page { y: 0.0, start: chart.start, end: chart.end, body: Group::new() };
     page.head(story);
@@ -61,10 +61,16 @@ pub(super) fn svg(story: &Story) -> String {
         page.row(row);
     }
     page.axis(top);
-    page.legend();
-    if story.has_client() {
+    if story.drill.is_some() {
+        page.legend(&[(GAP, "client fails or waits"), (MARK, "limit or recovery")]);
         page.time_legend();
     } else {
+        page.legend(&[
+            (LEADER, "cluster leader"),
+            (COMMAND, "command or probe"),
+            (MET, "expectation met"),
+            (FAILED, "failed"),
+        ]);
         page.health_legend(story);
     }
     page.y += 12.0;
@@ -118,7 +124,8 @@ impl Page {
         let facts = format!("{:.1} s, seed {}, started {wall} UTC", story.end / 1e3, story.seed);
         self.text(WIDTH - 12.0, 23.0, &facts, "white", &[("text-anchor", "end")]);
         self.y = 40.0;
-        for line in failures(story).iter().flat_map(|failure| wrapped(failure, LINE)) {
+        let last_line = story.drill.as_ref().and_then(|drill| drill.verdict.as_ref());
+        for line in last_line.into_iter().chain(&failures(story)).flat_map(|text| wrapped(text, LINE)) {
             self.text(12.0, self.y + 14.0, &line, color, &[("font-weight", "bold")]);
             self.y += 17.0;
         }
@@ -204,18 +211,11 @@ impl Page {
         self.add(front);
     }
 
-    fn legend(&mut self) {
-        let bars = [
-            (FAULT, "simulated fault"),
-            (REAL, "real failure (e.g. kill)"),
-            (LEADER, "cluster leader"),
-            (COMMAND, "command or probe"),
-            (MET, "expectation met"),
-            (FAILED, "failed"),
-        ];
+    fn legend(&mut self, others: &[(Paint, &str)]) {
+        let failures = [(FAULT, "simulated fault"), (REAL, "real failure (e.g. kill)")];
         self.y += 20.0;
         self.text(12.0, self.y, "Bars", FAINT, &[]);
-        for ((paint, text), x) in bars.into_iter().zip(legend_columns()) {
+        for ((paint, text), x) in failures.iter().chain(others).zip(legend_columns()) {
             self.add(paint.bar(x, self.y - 10.0, 22.0, 12.0));
             self.text(x + 28.0, self.y, text, INK, &[]);
         }
@@ -261,6 +261,7 @@ impl Page {
             let (mark, fill, text_fill) = match step.end {
                 _ if step.is_untested() => ("?", UNTESTED, UNTESTED),
                 _ if step.has_failed() => ("✗", BAD, BAD),
+                _ if step.is_waived() => ("–", UNTESTED, UNTESTED),
                 Some(_) => ("✓", GOOD, INK),
                 None => ("…", FAINT, INK),
             };

@@ -1,10 +1,12 @@
 //! The rows of a drill. They share one axis, whose 0 is the start of each round's failure.
 //!
-//! A round can start again, and its `Client` event covers only the last attempt. A failure that began before the first
-//! success or error in that event therefore belongs to an earlier attempt, and is not drawn.
+//! A round can start again, and its `Client` event covers only the last attempt. The failures of earlier attempts are
+//! not drawn.
+
+use std::collections::HashMap;
 
 use super::rows::{Item, Row, Strip, fault_item, in_order};
-use super::style::{BAD, GOOD, MARK, REAL, STEP, STRIP};
+use super::style::{BAD, GAP, GOOD, MARK, REAL, STEP, STRIP};
 use crate::record::event::{Event, Mark};
 use crate::record::story::{Step, Story};
 
@@ -30,6 +32,7 @@ struct Round<'a> {
     failures: Vec<Item>,
     successes: &'a [[f64; 2]],
     errors: &'a [[f64; 2]],
+    gaps: &'a [[f64; 2]],
     marks: &'a [Mark],
 }
 
@@ -61,6 +64,10 @@ impl Chart {
         }
         let zero = items[0].from;
 
+        for &[from, to] in round.gaps {
+            let label = format!("no success for {:.1} s", (to - from) / 1e3);
+            items.push(Item { from: from.max(zero), to, label, paint: GAP });
+        }
         for mark in round.marks {
             if (self.start..=self.end).contains(&(mark.ms - zero)) {
                 items.push(Item { from: mark.ms, to: mark.ms, label: mark.text.into(), paint: MARK });
@@ -91,16 +98,16 @@ impl Chart {
 impl<'a> Round<'a> {
     fn new(story: &Story, step: &Step<'a>) -> Self {
         let end = step.end.map_or(story.end, |(ended, _)| ended);
-        let mut round = Self { name: row_name(step), end, ..Self::default() };
+        let mut round = Self { name: row_name(step), begin: step.begin, end, ..Self::default() };
         for event in &step.events {
-            if let Event::Client { successes, errors, marks, .. } = event {
+            if let Event::Client { begin_ms, successes, errors, gaps, marks, .. } = event {
+                round.begin = *begin_ms;
+                round.gaps = gaps;
                 round.successes = successes;
                 round.errors = errors;
                 round.marks = marks;
             }
         }
-        let starts = round.successes.iter().chain(round.errors).map(|span| span[0]);
-        round.begin = starts.reduce(f64::min).unwrap_or(step.begin);
 
         let mut failures = real_failures(story, step, end);
         for fault in story.faults.iter().filter(|fault| fault.step == Some(step.id)) {
@@ -120,27 +127,34 @@ fn row_name(step: &Step) -> String {
         " ?"
     } else if step.has_failed() {
         " ✗"
+    } else if step.is_waived() {
+        " –"
     } else {
         ""
     };
     format!("{} {kind}{mark}", step.id)
 }
 
-/// One bar for each time that the step has killed or paused a member.
+/// One bar for each time that the step has killed, stopped or paused a member.
 fn real_failures(story: &Story, step: &Step, end: f64) -> Vec<Item> {
     let mut items: Vec<Item> = Vec::new();
+    let mut open_bars: HashMap<&String, usize> = HashMap::new();
     for stamped in story.events.iter().filter(|stamped| stamped.step.as_deref() == Some(step.id)) {
         let Event::Node { node, did, .. } = &stamped.event else { continue };
-        let label = match did.as_str() {
-            "kill" | "start" => format!("{node} killed"),
-            "pause" | "resume" => format!("{node} paused"),
+        let state = match did.as_str() {
+            "kill" => "killed",
+            "stop" => "stopped",
+            "pause" => "paused",
+            "start" | "resume" => {
+                if let Some(index) = open_bars.remove(node) {
+                    items[index].to = stamped.ms;
+                }
+                continue;
+            }
             _ => continue,
         };
-        if did == "kill" || did == "pause" {
-            items.push(Item { from: stamped.ms, to: end, label, paint: REAL });
-        } else if let Some(item) = items.iter_mut().rfind(|item| item.label == label) {
-            item.to = item.to.min(stamped.ms);
-        }
+        open_bars.insert(node, items.len());
+        items.push(Item { from: stamped.ms, to: end, label: format!("{node} {state}"), paint: REAL });
     }
     items
 }
@@ -153,10 +167,14 @@ mod tests {
     /// A step with its events and one span of successes. Times are in seconds.
     fn step(id: &str, begin: f64, successes: [f64; 2], mut events: Vec<(f64, Event)>) -> Vec<Stamped> {
         let end = successes[1];
-        let successes = vec![[successes[0] * 1e3, end * 1e3]];
+        let begin_ms = successes[0] * 1e3;
+        let successes = vec![[begin_ms, end * 1e3]];
         let marks = vec![Mark { ms: 1e6, text: "a limit beyond the axis" }];
         events.insert(0, (begin, Event::Begin { text: String::new(), late_ms: None }));
-        events.push((end, Event::Client { successes, errors: Vec::new(), marks, output: String::new() }));
+        events.push((
+            end,
+            Event::Client { begin_ms, successes, errors: Vec::new(), gaps: Vec::new(), marks, output: String::new() },
+        ));
         events.push((end, Event::End { took_ms: 0.0, failed: None }));
 
         let mut stamped = Vec::new();
@@ -200,6 +218,7 @@ mod tests {
             step("2", 6.0, [6.0, 68.0], two_faults),
             step("2.2", 68.0, [68.0, 75.0], vec![(70.0, node("kill")), (73.0, node("start"))]),
             step("3", 75.0, [75.0, 82.0], vec![(76.0, node("pause")), (80.0, node("resume"))]),
+            step("3.2", 75.0, [75.0, 82.0], vec![(76.0, node("stop")), (78.0, node("start"))]),
             step("4", 82.0, [82.0, 182.0], Vec::new()),
         ]);
         let expected = [
@@ -208,6 +227,7 @@ mod tests {
             "hang 0..2, die 2..5, works -54..8",
             "etcd1 killed 0..3, works -2..5",
             "etcd1 paused 0..4, works -1..6",
+            "etcd1 stopped 0..2, works -1..6",
             "no fault 0..8, works -92..8",
         ];
         assert_eq!(lines, expected);

@@ -26,6 +26,7 @@ pub(super) const COMMAND: Paint = Paint { fill: "#d3e6f8", outline: 1.2, dashes:
 pub(super) const STEP: Paint = Paint { fill: "#e4e4e4", outline: 0.6, dashes: "none" };
 pub(super) const MET: Paint = Paint { fill: "#c9e8cf", outline: 0.6, dashes: "none" };
 pub(super) const MARK: Paint = Paint { fill: INK, outline: 0.6, dashes: "none" };
+pub(super) const GAP: Paint = Paint { fill: "#f6b9b9", outline: 0.6, dashes: "none" };
 pub(super) const FAILED: Paint = Paint { fill: "#f07878", outline: 2.0, dashes: "none" };
 
 /// Height and color of a health strip. The heights differ so that the strip is readable without color.

@@ -41,9 +41,14 @@ fn describe_command(command: &CommandSpan) -> String {
     truncate(&format!("{exit}{node}: {}", script.strip_prefix("exec ").unwrap_or(script)), MAX_DETAIL)
 }
 
-/// The step with the reason for its failure, followed by its command if that failed.
+/// The step with its result, followed by its command if that failed.
 pub(super) fn describe_step(story: &Story, step: &Step) -> Vec<String> {
-    let text = step.reason().map_or(step.text.to_owned(), |reason| format!("{}: {reason}", step.text));
+    let result = match step.round() {
+        Some(round) if step.is_waived() => Some(round.explain_waiver()),
+        Some(round) if !step.has_failed() => Some(round.describe_result()),
+        _ => step.reason(),
+    };
+    let text = result.map_or(step.text.to_owned(), |reason| format!("{}: {reason}", step.text));
     [text].into_iter().chain(step.failed_command.map(|index| describe_command(&story.commands[index]))).collect()
 }
 

@@ -158,6 +158,64 @@ class LosesWorker(Agent):
         super().watch_config()
 
 
+class ReplacesQuietWatch(Agent):
+    """Has a second watch, on a key that no request writes. Both stay open while they are silent."""
+
+    replaces_cancelled_watch = True
+
+    def watch_config(self):
+        self.defect = "no-timeout"
+        in_background(self.watch_quiet_key)
+        super().watch_config()
+
+    def watch_quiet_key(self):
+        etcd = Etcd("no-timeout")
+        request = {"key": agent.encode("quiet"), "start_revision": 1}
+        while True:
+            try:
+                for reply in etcd.stream("watch", {"create_request": request}):
+                    if reply.get("canceled") and self.replaces_cancelled_watch:
+                        request["start_revision"] = reply["compact_revision"]
+                        break
+            except EtcdError as error:
+                etcd.change_member(error)
+
+
+class KeepsCancelledWatch(ReplacesQuietWatch):
+    replaces_cancelled_watch = False
+
+
+class Elects(Agent):
+    """Watches only its lock, and only once it has it."""
+
+    def watch_config(self):
+        etcd = Etcd("no-timeout")
+        while True:
+            time.sleep(0.1)
+            if self.claim():
+                with suppress(EtcdError):
+                    list(etcd.stream("watch", {"create_request": {"key": agent.encode("lock")}}))
+
+
+class SpinsAndLeaks(Poller):
+    """Numbers its errors, and exits once etcd is back."""
+
+    leaked = ()
+
+    def handle(self, error):
+        self.leaked += (b"x" * 10_000_000,)
+        print("attempt", len(self.leaked))
+        end = time.monotonic() + 0.5
+        while time.monotonic() < end:
+            pass
+
+    def poll(self):
+        super().poll()
+        if self.leaked:
+            print("giving up")
+            os._exit(2)
+
+
 class RegistersOnce(Agent):
     acquisitions = itertools.count()
 

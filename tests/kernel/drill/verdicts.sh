@@ -15,7 +15,7 @@ test_a_client_with_a_timeout_passes_every_default_failure_and_leaves_a_record() 
   holds '.rounds[2:] | all(.first_error == "timed out")'
   holds '[.rounds[1, 2, 3, 5]] | all(.longest_gap_ms >= 3000)'
   says '[2/6] dead-process 10.0.0.1:7000 for 4.00 s: the fault is active' '[6/6] power-cycle'
-  [ "$(grep -c '<testcase name="[1-6] ' record/junit.xml)" = 6 ]
+  [ "$(grep -c '<testcase name="[a-z-]*"' record/junit.xml)" = 6 ]
   grep -q 'failures="0" errors="0"' record/junit.xml
   for text in successes errors '5 forgotten' rebooted 'notice limit' recovered; do
     grep -q "^$text$" record/timeline.svg

@@ -48,9 +48,8 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
     {
         bail!(Usage(format!("{} starts the service, so it needs a COMMAND", plan.name)));
     }
+    drill.gate.has_only_starts = plans.iter().all(|plan| plan.starts_service());
     let options = EtcdOptions {
-        may_skip_starts: plans.iter().any(|plan| !plan.starts_service()),
-        is_selected_by_kinds: !args.kinds.is_empty(),
         plans,
         setup: args.setup.clone(),
         always: args.always.clone(),

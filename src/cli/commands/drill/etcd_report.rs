@@ -5,11 +5,12 @@ use std::path::Path;
 
 use serde::Serialize;
 
+use super::accepted::describe_accepted;
 use super::details::{indented, sections};
 use crate::drill::{EtcdOptions, Limits, Plan, Victims};
 use crate::fault::joined;
 use crate::record::outcome::{CheckKind, Outcome};
-use crate::record::{EtcdRound, MemberRoles, RoundReport, RoundResult, RunResult, line};
+use crate::record::{MemberRoles, RoundReport, RoundResult, RunResult, line};
 use crate::render::table;
 
 /// A longer part of a strip is folded to its first and last seconds.
@@ -35,7 +36,7 @@ impl EtcdSummary {
         table.add_rows(shown.iter().map(|round| row(round)));
 
         let mut parts = vec![self.heading(baseline) + &table::text(&table) + &legend(limits)];
-        parts.extend(sections(&shown, |round| details(round, out)));
+        parts.extend(sections(&shown, |round| indented(round.details(out))));
         if out.is_none() && rounds.iter().any(|round| round.result == RoundResult::Failed) {
             parts.push("to save the service's whole log, add --out DIR\n".into());
         }
@@ -45,16 +46,17 @@ impl EtcdSummary {
     }
 
     /// Counts the rounds, each of which can have several `rows`, and names what has not run.
-    pub(super) fn verdict(&self, rows: &[&RoundReport], result: RunResult) -> String {
+    pub(super) fn verdict(&self, rows: &[&RoundReport], result: RunResult, accepted: &[&str]) -> String {
         let mut verdict = result.text().to_owned();
         if result == RunResult::Unmet {
-            let unmet = rows.iter().filter(|row| matches!(row.result, RoundResult::Failed | RoundResult::Untested));
+            let unmet = rows.iter().filter(|row| row.fails_drill());
             let rounds: BTreeSet<_> = unmet.filter(|row| !is_after_stop(row)).map(|row| row.kind).collect();
             verdict = format!("{} of {} rounds did not pass", rounds.len(), self.options.plans.len());
         }
+        verdict.push_str(&describe_accepted(rows, result, accepted));
 
         let mut outcomes = rows.iter().filter_map(|row| row.etcd.as_ref()).map(|etcd| &etcd.outcome);
-        if outcomes.any(|outcome| matches!(outcome, Outcome::StartsOnlyOnce { .. })) {
+        if outcomes.any(|outcome| matches!(outcome, Outcome::StartsOnlyOnce(_))) {
             verdict.push_str("; the service cannot be started twice");
         }
         let unproven = joined(rows.iter().filter(|row| is_skipped_as_unproven(row)).map(|row| row.kind), ", ");
@@ -114,7 +116,7 @@ fn row(round: &RoundReport) -> [String; 4] {
         _ if Plan::all(true).iter().any(|plan| plan.name == round.kind && plan.victims == Victims::All) => "all".into(),
         members => members.join(","),
     };
-    let result = describe_result(round.result, &etcd);
+    let result = round.describe_result();
     let strip = if etcd.each_second.is_empty() {
         "-".into()
     } else {
@@ -138,45 +140,8 @@ pub(super) fn is_after_stop(round: &RoundReport) -> bool {
 
 fn is_skipped_as_unproven(round: &RoundReport) -> bool {
     let Some(etcd) = &round.etcd else { return false };
-    matches!(
-        etcd.outcome,
-        Outcome::CatchUpUnproven { is_skipped: true } | Outcome::MissedFirstWrite { is_skipped: true }
-    )
-}
-
-/// The result with its summary.
-pub(super) fn describe_result(result: RoundResult, etcd: &EtcdRound) -> String {
-    let (word, separator) = match result {
-        RoundResult::Passed => ("ok", ", "),
-        RoundResult::Failed => ("FAILED", ": "),
-        RoundResult::Untested => ("UNTESTED", ": "),
-        RoundResult::Skipped => ("skipped", ": "),
-    };
-    if etcd.summary.is_empty() { word.into() } else { format!("{word}{separator}{}", etcd.summary) }
-}
-
-fn details(round: &RoundReport, out: Option<&Path>) -> String {
-    let mut lines = match round.result {
-        RoundResult::Failed | RoundResult::Untested => describe_problem(round, out),
-        RoundResult::Passed | RoundResult::Skipped => {
-            round.exited.iter().map(|exit| format!("the service {exit}")).collect()
-        }
-    };
-    lines.extend(round.hint.as_ref().map(|hint| format!("hint: {hint}")));
-    lines.extend(round.etcd.iter().flat_map(|etcd| &etcd.notes).map(|note| format!("note: {note}")));
-    indented(lines)
-}
-
-fn describe_problem(round: &RoundReport, out: Option<&Path>) -> Vec<String> {
-    let mut lines = round.reasons.clone();
-    if let Some(error) = round.first_error.as_ref().filter(|error| !lines.iter().any(|line| line.contains(*error))) {
-        lines.push(format!("first error: {error}"));
-    }
-    if let Some(etcd) = &round.etcd {
-        lines.extend(etcd.last_messages.iter().map(|message| format!("service: {message}")));
-        lines.extend(out.zip(etcd.log.as_ref()).map(|(out, log)| format!("log: {}", out.join(log).display())));
-    }
-    lines
+    round.result == RoundResult::Skipped
+        && matches!(etcd.outcome, Outcome::CatchUpUnproven | Outcome::MissedFirstWrite | Outcome::WatchesOwnKeys)
 }
 
 /// If the service has several watches, an unused connection may still be one of them.

@@ -1,5 +1,6 @@
 //! `playdead drill`: builds the drill, runs it and reports its progress.
 
+mod accepted;
 mod details;
 mod etcd;
 mod etcd_progress;
@@ -12,6 +13,7 @@ mod report;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::slice;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -82,15 +84,16 @@ fn run_and_report(
     json: bool,
 ) -> Result<ExitCode> {
     let record = Record::open(args.out.as_deref(), sudo_user()?, progress(EtcdProgress::new(drill)))?;
+    let report = Arc::new(report::Report { drill: drill.clone(), out: args.out.clone(), etcd });
+    let shared = Arc::clone(&report);
+    record.set_drill_reporter(Box::new(move |events, outcome| shared.for_record(events, outcome)));
+
     let ended = drill::run(drill, setups, &record, cancel)?;
     let written = record.finish();
-
-    let limits = drill.limits;
-    let report = report::Report { ended: &ended, events: &record.events(), out: args.out.as_deref(), limits, etcd };
     if json {
-        out::print_json(&report.document())?;
+        out::print_json(&report.document(&record.events(), &ended))?;
     } else {
-        out::print_verdicts(false, &report.text())?;
+        out::print_verdicts(false, &report.text(&record.events(), ended.outcome))?;
     }
     ended.error.map_or(written, Err)?;
     Ok(if ended.outcome == RunResult::Passed { ExitCode::SUCCESS } else { ExitCode::from(3) })
@@ -128,7 +131,7 @@ fn progress(mut etcd: Option<EtcdProgress>) -> impl FnMut(&Stamped) + Send {
                 if let Some(etcd) = &mut etcd {
                     etcd.add(report);
                 }
-                bar.suspend(|| out::error(&format!("{round}: {}", report::result(report))));
+                bar.suspend(|| out::error(&format!("{round}: {}", report.describe_result())));
             }
             Event::Note { text } if notes.insert(text.clone()) => bar.suspend(|| out::note(text)),
             Event::Finish { .. } => bar.finish_and_clear(),

@@ -9,7 +9,7 @@ use crate::cli::args::DrillArgs;
 use crate::cli::child;
 use crate::cli::commands::run::shell_command;
 use crate::cli::selection::Selection;
-use crate::drill::{Drill, DrillKind, Judge, Limits, Patterns, Request, Service};
+use crate::drill::{Drill, DrillKind, Gate, Judge, Limits, Patterns, Request, Service};
 use crate::error::Usage;
 
 pub(super) const DEFAULT_LIMIT: Duration = Duration::from_secs(15);
@@ -49,6 +49,13 @@ pub(super) fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
         delay: args.delay.unwrap_or(DEFAULT_DELAY),
         settle: args.settle.unwrap_or(if has_etcd { ETCD_SETTLE } else { DEFAULT_SETTLE }),
         limits,
+        gate: Gate {
+            accepted: args.accepted()?,
+            is_strict: args.strict,
+            allows_offline: args.allow_offline,
+            has_kinds: !args.kinds.is_empty(),
+            has_only_starts: false,
+        },
     })
 }
 

@@ -10,20 +10,21 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::etcd_report::EtcdSummary;
-use crate::drill::{EtcdOptions, Plan, Recording};
+use crate::drill::{EtcdOptions, Gate, Plan, Recording};
 use crate::linux::process::tool::Tool;
 use crate::record::{RoundReport, RoundResult, RunResult};
 
 const DRILLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/etcd/drills");
 
-fn load(drill: &str) -> Vec<(String, Recording)> {
+fn load(drill: &str, edit: impl Fn(&mut Value)) -> Vec<(String, Recording)> {
     let path = format!("{DRILLS}/{drill}.json.gz");
     let output = Tool::new(Command::new("gzip").args(["-dc", &path]), Duration::from_secs(60)).run().unwrap();
     assert!(output.status.success(), "{output:?}");
 
     let mut recordings = Vec::new();
     for saved in serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>() {
-        let saved = saved.unwrap();
+        let mut saved = saved.unwrap();
+        edit(&mut saved[1]);
         let stale = format!("{drill} does not have the fields of `Recording`; run scripts/record-drills");
         let recording = Deserialize::deserialize(&saved).expect(&stale);
         // serde ignores an unknown field, and accepts a missing `Option`.
@@ -42,15 +43,18 @@ fn assert_hint(reports: &[RoundReport], round: &str, text: &str) {
 /// `problems` has `ROUND:CODE` for each row that does not pass. `rounds` is the number of the drill's rounds, because
 /// one that ended before its fault has no recording, and would seem to have passed.
 fn replay(drill: &str, rounds: usize, problems: &str) -> Vec<RoundReport> {
-    let recordings = load(drill);
+    let recordings = load(drill, |_| ());
+    // Only the drills of all 15 default rounds were recorded without `--kinds`.
+    let gate = Gate { has_kinds: rounds != 15, ..Gate::default() };
     let mut plans = Vec::new();
     let mut reports = Vec::new();
     let mut found = Vec::new();
     for (name, recording) in &recordings {
         assert!(!recording.is_undecided(), "{name} of {drill} is too short for these rules; record it again");
         let plan = Plan::all(true).into_iter().find(|plan| plan.name == name).unwrap();
-        let report = RoundReport { kind: plan.name, ..recording.judge() };
+        let report = gate.apply(RoundReport { kind: plan.name, ..recording.judge() });
         if !report.reasons.is_empty() {
+            assert!(report.is_due_to_client, "--accept would not excuse {name} of {drill}");
             found.push(format!("{name}:{}", report.etcd.as_ref().unwrap().outcome.code()));
         }
         plans.push(plan);
@@ -65,7 +69,11 @@ fn replay(drill: &str, rounds: usize, problems: &str) -> Vec<RoundReport> {
     // The first row stands in for the round without a fault, which gives the heading.
     let rows: Vec<_> = reports[..1].iter().chain(&reports).collect();
     let mut sections = summary.sections(&rows, recordings[0].1.limits, None);
-    sections.push(summary.verdict(&rows[1..], if found.is_empty() { RunResult::Passed } else { RunResult::Unmet }));
+    sections.push(summary.verdict(
+        &rows[1..],
+        if found.is_empty() { RunResult::Passed } else { RunResult::Unmet },
+        &[],
+    ));
     expect_file![format!("{DRILLS}/{drill}.txt")].assert_eq(&(sections.join("\n") + "\n"));
     assert_eq!(found.join(" "), problems, "{drill}");
     reports
@@ -88,7 +96,9 @@ fn the_sound_agent_passes_every_round() {
 fn each_defect_of_the_example_agent_fails_its_rounds_and_no_others() {
     replay("agent-pinned", 10, "dead-process:gap hung-process:gap dead-host:gap no-quorum:gap election:gap");
     // In this recording, the agent also lost its lease in the election, while its watch continued.
-    replay("agent-no-timeout", 10, "hung-process:gap dead-host:gap election:keys-missing");
+    let reports = replay("agent-no-timeout", 10, "hung-process:gap dead-host:gap election:keys-missing");
+    assert_hint(&reports, "dead-host", "above 5s");
+    assert_hint(&reports, "dead-host", "docs/evidence/etcd-clients.md");
     let reports = replay("agent-no-leader-requirement", 10, "no-quorum:gap");
     assert_hint(&reports, "no-quorum", "WithRequireLeader");
     replay("agent-exits-when-alone", 10, "all-refused:exited all-silent:exited all-restart:exited");
@@ -163,10 +173,47 @@ fn a_request_that_needs_no_etcd_passes_only_a_sound_service() {
 }
 
 #[test]
+fn strict_fails_the_default_rounds_that_a_better_request_would_test() {
+    let gate = Gate { is_strict: true, ..Gate::default() };
+    let mut recordings = load("cached-defaults", |_| ());
+    recordings.retain(|(_, recording)| gate.apply(recording.judge()).fails_drill());
+    let names: Vec<_> = recordings.iter().map(|(name, _)| name).collect();
+    assert_eq!(names, ["long-outage", "start-alone"]);
+}
+
+#[test]
 fn a_health_url_never_passes_a_long_outage() {
     replay("health-sound", 1, "long-outage:catch-up-unproven");
     replay("health-late-watch", 1, "long-outage:watch-cancelled");
     replay("health-short-watches", 1, "long-outage:catch-up-unproven");
+}
+
+/// Gives a recording the counts of etcd 3.6, which adds the end of each stream to the received messages. `ends` is the
+/// counter of the streams that have ended.
+fn count_stream_ends(recording: &mut Value, ends: &str) {
+    for census in recording["seen"]["censuses"].as_array_mut().unwrap() {
+        for member in census[1]["watches"].as_object_mut().unwrap().values_mut() {
+            member["requests"] = (member["requests"].as_u64().unwrap() + member[ends].as_u64().unwrap()).into();
+            member["counts_stream_ends"] = true.into();
+        }
+    }
+}
+
+#[test]
+fn a_quiet_watch_must_be_replaced_also_with_the_counts_of_etcd_3_6() {
+    replay("KeepsCancelledWatch", 1, "long-outage:watch-cancelled");
+    replay("ReplacesQuietWatch", 1, "");
+    replay("grpc-watches", 1, "");
+
+    // A stream of the gateway ends at once, and that of a gRPC client when it closes.
+    for (drill, ends, code) in [
+        ("KeepsCancelledWatch", "started", "watch-cancelled"),
+        ("ReplacesQuietWatch", "started", "ok"),
+        ("grpc-watches", "closed", "ok"),
+    ] {
+        let (_, recording) = load(drill, |recording| count_stream_ends(recording, ends)).remove(0);
+        assert_eq!(recording.judge().etcd.unwrap().outcome.code(), code, "{drill}");
+    }
 }
 
 #[test]

@@ -22,6 +22,13 @@ impl Recording {
         self.complication.is_some() && self.demand == Demand::Recovery && !self.effect.is_real()
     }
 
+    /// Whether the requests need etcd, but do not write to it themselves.
+    pub(in crate::drill) fn may_be_only_writer(&self) -> bool {
+        let healed = self.fault.ended();
+        let has_kept_working = self.seen.trace.successes().any(|at| at < healed && at + self.pace.stall() > healed);
+        self.seen.lacks_write && !has_kept_working
+    }
+
     fn must_catch_up(&self) -> bool {
         self.misses_writes() && self.uses_watches()
     }
@@ -44,7 +51,7 @@ impl Recording {
 pub(super) fn is_undecided(case @ Case { round, .. }: Case) -> bool {
     let reconnected = rules::first_data_after(case, round.fault.ended()).unwrap_or_default();
     let awaits_reading = readings(round, &(reconnected..round.fault.end)).len() < 2;
-    let awaits_event = may_be_only_writer(round) && !has_events_since_outage(round);
+    let awaits_event = round.may_be_only_writer() && !has_events_since_outage(round);
     (round.must_catch_up() && (awaits_reading || awaits_event)) || lacks_events(round) || has_cancelled_watch(round)
 }
 
@@ -75,9 +82,8 @@ pub(super) fn has_cancelled_watch(round: &Recording) -> bool {
     let mut has_cancellation = false;
     let after_heal = readings(round, &round.working_time());
     for (reading, next) in after_heal.iter().zip(after_heal.iter().skip(1)) {
-        let requested = increase(base, reading, |member| member.requests);
-        let explained = increase(base, next, |member| member.requests + member.events);
-        let cancelled = increase(base, next, |member| member.responses).saturating_sub(explained);
+        let requested = count_requests(base, reading);
+        let cancelled = count_cancellations(base, next);
         if requested.saturating_sub(cancelled) >= round.before.counts.watches {
             return false;
         }
@@ -86,17 +92,44 @@ pub(super) fn has_cancelled_watch(round: &Recording) -> bool {
     has_cancellation
 }
 
+/// Whether etcd has cancelled any watch since the heal, even one that the service has replaced.
+pub(super) fn has_cancellation(round: &Recording) -> bool {
+    let Some(base) = reading_before_heal(round) else { return false };
+    readings(round, &round.working_time()).iter().any(|later| count_cancellations(base, later) > 0)
+}
+
+fn count_cancellations(base: &Census, later: &Census) -> u64 {
+    let explained = count_requests(base, later) + increase(base, later, |member| member.events);
+    increase(base, later, |member| member.responses).saturating_sub(explained)
+}
+
+/// The requests on watch streams, without the ends of streams that etcd 3.6 counts among them.
+///
+/// A gRPC client's stream ends when it closes. A stream of the JSON gateway ends right after its only request, although
+/// it stays open. So the number of streams is the answer, unless the counts show one with several requests.
+fn count_requests(base: &Census, later: &Census) -> u64 {
+    let received = increase(base, later, |member| member.requests);
+    if !later.watches.values().flatten().any(|member| member.counts_stream_ends) {
+        return received;
+    }
+
+    let started = increase(base, later, |member| member.started);
+    let closed = increase(base, later, |member| member.closed.unwrap_or_default());
+    let open_streams = total(later, |member| member.started.saturating_sub(member.closed.unwrap_or_default()));
+    let has_shared_stream = received > started * 2 || total(later, |member| member.open) > open_streams;
+    if has_shared_stream { received.saturating_sub(closed) } else { started }
+}
+
 /// The outcome of a round whose requests could succeed although the service has missed changes.
 ///
-/// It is never a pass. But it fails the drill only if the user has asked for the round and can write a better request.
-/// If a service is the only writer of its keys, its request has no write to wait for.
+/// It is never a pass. If a service is the only writer of its keys, its request has no write to wait for.
 pub(super) fn unproven(case @ Case { round, .. }: Case) -> Option<Outcome> {
     if !round.must_catch_up() || case.has_restarted() || has_request_waited_for_write(round) {
         return None;
     }
-    let is_only_writer = may_be_only_writer(round) && has_events_since_outage(round);
-    let is_skipped = !round.is_selected_by_kinds || round.limits.allows_offline || is_only_writer;
-    Some(Outcome::CatchUpUnproven { is_skipped })
+    let has_own_events =
+        has_events_since_outage(round) || round.seen.events_on_own_keys >= Some(round.before.counts.watches.max(1));
+    Some(if round.may_be_only_writer() && has_own_events { Outcome::WatchesOwnKeys } else { Outcome::CatchUpUnproven })
 }
 
 /// The outcome of a start with a member down, if only a later request has succeeded, after one had waited in vain.
@@ -113,14 +146,7 @@ pub(super) fn missed_first_write(round: &Recording) -> Option<Outcome> {
         let is_long_wait = request.start < watching_since && request.end > Some(watching_since + READ_TIME);
         is_long_wait && request.end < Some(first_success)
     });
-    has_waited_in_vain.then_some(Outcome::MissedFirstWrite { is_skipped: !round.is_selected_by_kinds })
-}
-
-/// Whether the requests need etcd, but do not write to it themselves.
-fn may_be_only_writer(round: &Recording) -> bool {
-    let healed = round.fault.ended();
-    let has_kept_working = round.seen.trace.successes().any(|at| at < healed && at + round.pace.stall() > healed);
-    round.seen.lacks_write && !has_kept_working
+    has_waited_in_vain.then_some(Outcome::MissedFirstWrite)
 }
 
 fn has_request_waited_for_write(round: &Recording) -> bool {

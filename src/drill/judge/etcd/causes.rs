@@ -1,6 +1,6 @@
 //! Tells from the service's traffic why it may have failed a round. No result depends on these guesses.
 
-use super::{Case, rules};
+use super::{Case, catch_up, counts, rules};
 use crate::drill::judge::overdue::describe;
 use crate::drill::judge::stalls::{Stall, Stalled};
 use crate::drill::judge::{Evidence, MARGIN};
@@ -50,6 +50,7 @@ pub(super) fn explain_disruption(case: Case, breach: Breach) -> Outcome {
 pub(super) fn explain_lapse(case: Case, lapse: Lapse) -> Outcome {
     let guess = match (case.round.complication, of_failed_recovery(case)) {
         (Some(Complication::Restore), _) => Cause::Restored,
+        (Some(Complication::Compaction), _) if catch_up::has_cancellation(case.round) => Cause::Compacted,
         (None, guess) | (_, guess @ Cause::Slow) => guess,
         (Some(Complication::Compaction), _) => Cause::Compacted,
         (Some(Complication::Start), _) => Cause::NeedsEtcdToStart,
@@ -66,11 +67,17 @@ fn of_failed_recovery(case: Case) -> Cause {
         guess
     } else if !has_traffic {
         Cause::Silent
-    } else if case.contacts(Flow::Received, fault.ended()..middle).next().is_some() {
+    } else if case.contacts(Flow::Received, fault.ended()..middle).next().is_some() || lacks_watch_after_return(case) {
         Cause::NotCaughtUp
     } else {
         Cause::Slow
     }
+}
+
+/// Whether the service has had time to watch again since it reached etcd, and has not done so.
+fn lacks_watch_after_return(case @ Case { round, .. }: Case) -> bool {
+    let Some(reconnected) = rules::first_data_after(case, round.fault.ended()) else { return false };
+    counts::lacks_watch_after(round, reconnected + round.pace.stall())
 }
 
 fn of_silent_connections(case: Case, stalls: &[Stall]) -> Option<Cause> {

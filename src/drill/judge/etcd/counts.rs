@@ -120,6 +120,11 @@ pub(super) fn are_complete(round: &Recording) -> bool {
     latest(watches(round)) >= expected.watches && latest(keys(round)) >= expected.keys.unwrap_or_default()
 }
 
+/// Whether the latest reading is later than `time`, and has too few watches.
+pub(super) fn lacks_watch_after(round: &Recording, time: Duration) -> bool {
+    watches(round).last().is_some_and(|&(at, count)| at > time && count < round.before.counts.watches)
+}
+
 pub(super) fn first_time_with_all_watches(round: &Recording) -> Option<Duration> {
     let (at, _) = watches(round).into_iter().find(|(_, count)| *count >= round.before.counts.watches)?;
     Some(at)

@@ -43,6 +43,10 @@ pub(super) fn about_failure(case @ Case { round, evidence }: Case) -> Option<Out
     }
 }
 
+pub(super) fn has_failure_reached_service(case @ Case { round, evidence }: Case) -> bool {
+    evidence.has_fault_held() && round.confirmed.is_ok() && unknown_server(round).is_none() && was_affected(case)
+}
+
 /// A server on a client port may be a member at an address that no fault covers.
 fn unknown_server(Recording { before, fault, seen, .. }: &Recording) -> Option<SocketAddr> {
     let servers = seen.sockets.other_servers_since(fault.working_since);

@@ -46,7 +46,6 @@ pub(crate) struct Recording {
     pub(in crate::drill) demand: Demand,
     pub(in crate::drill) effect: Effect,
     pub(in crate::drill) complication: Option<Complication>,
-    pub(in crate::drill) is_selected_by_kinds: bool,
     /// They include the extra time of a grace period.
     pub(crate) limits: Limits,
     pub(in crate::drill) grace: Option<Grace>,
@@ -90,6 +89,8 @@ pub(in crate::drill) struct Observations {
     pub(in crate::drill) awaited_check: Option<CheckKind>,
     /// Whether the request that drill started just before the heal has written nothing to etcd.
     pub(in crate::drill) lacks_write: bool,
+    /// The events that etcd sent when drill revoked the service's leases after the round. `None` if drill has not.
+    pub(in crate::drill) events_on_own_keys: Option<u64>,
     #[serde(skip)]
     pub(in crate::drill) notes: Vec<Note>,
 }
@@ -235,7 +236,13 @@ impl<'a> Case<'a> {
         let notes = self.notes();
         report.etcd =
             Some(EtcdRound { roles, notes, each_second: strip::each_second(evidence), ..EtcdRound::default() });
-        report.with_outcome(outcome)
+
+        let mut report = report.with_outcome(outcome);
+        // An exit or a failed check is reported even if the failure has missed the service.
+        if report.result == RoundResult::Failed && !doubts::has_failure_reached_service(self) {
+            report.is_due_to_client = false;
+        }
+        report
     }
 
     fn notes(self) -> Vec<Note> {

@@ -33,7 +33,6 @@ pub(super) fn unaware(kind: &str) -> Case {
         demand: plan.demand,
         effect: plan.effect(),
         complication: plan.complication(),
-        is_selected_by_kinds: false,
         grace: None,
         limits: case.limits,
         pace: case.pace(),

@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 
-use super::case::{Case, END, assert_hint, ms};
+use super::case::{Case, END, PEER, assert_hint, ms};
 use super::etcd::{check, service, unaware, with, with_lease, with_watches};
 use crate::cluster::Watches;
 use crate::drill::judge::Observed;
 use crate::drill::judge::etcd::Grace;
+use crate::inject::Flow::Received;
 use crate::record::RoundResult::{Failed, Passed, Skipped, Untested};
 
 type MakeCase<'a> = &'a dyn Fn() -> Case;
@@ -111,8 +112,9 @@ fn an_open_watch_needs_events_after_a_restore_and_a_busy_one_after_a_compaction(
 #[test]
 fn a_round_does_not_pass_unless_the_requests_show_that_the_service_has_caught_up() {
     for kind in ["long-outage", "start-alone"] {
-        let writes = |events| with(with_events(kind, events), |etcd| etcd.is_selected_by_kinds = true);
+        let writes = |events| with_events(kind, events);
         let reads = |events| with(writes(events), |etcd| etcd.seen.lacks_write = true);
+        let revoked = |events| with(reads(0..0), |etcd| etcd.seen.events_on_own_keys = Some(events));
         let grace = Grace { from: ms(11_000), until: Some(ms(15_000)), ..Grace::default() };
         let missed = "missed changes";
         let opens_watch_at = |time| {
@@ -128,10 +130,10 @@ fn a_round_does_not_pass_unless_the_requests_show_that_the_service_has_caught_up
             ("gives up", writes(0..END).operation(9000, Some(12_050)), Untested, missed),
             ("writes after the heal", writes(0..END).operation(12_010, Some(12_100)), Untested, missed),
             ("waits, but writes nothing", reads(0..0).operation(9000, Some(12_100)), Untested, missed),
-            ("the service writes its own keys", reads(0..END), Skipped, missed),
+            ("the service writes its own keys", reads(0..END), Skipped, "own keys"),
             ("the same with a health page", reads(0..END).lines(2000..12_000), Untested, missed),
-            ("a default round", with(reads(0..0), |etcd| etcd.is_selected_by_kinds = false), Skipped, missed),
-            ("--allow-offline", reads(0..0).with(|case| case.limits.allows_offline = true), Skipped, missed),
+            ("an election", revoked(1), Skipped, "own keys"),
+            ("a lock beside a watch of other keys", revoked(0), Untested, missed),
             ("no watch", opens_watch_at(END), Passed, "recovered"),
             ("a watch between two readings", opens_watch_at(1200), Untested, missed),
             ("a watch after the last reading", opens_watch_at(1900), Untested, missed),
@@ -164,13 +166,66 @@ fn a_watch_that_etcd_has_cancelled_must_be_replaced() {
 }
 
 #[test]
+fn the_end_of_a_stream_is_not_a_request() {
+    // Each service has two watches, and etcd 3.6 cancels both.
+    let round = |started, closed, open, received, sent: u64| {
+        let case = with_counters(with_events("long-outage", 12_000..END), |at, member| {
+            if at > 12_000 {
+                *member =
+                    Watches { open, started, closed: Some(closed), requests: received, responses: sent, ..*member };
+            }
+            member.responses += member.events;
+            member.counts_stream_ends = true;
+        });
+        with(case, |etcd| etcd.before.counts.watches = 2).operation(9000, Some(12_100))
+    };
+    check(vec![
+        ("gateway", round(4, 2, 2, 8, 6), Passed, "recovered"),
+        ("gateway, one ignored", round(3, 1, 2, 6, 5), Untested, "cancelled"),
+        ("a gRPC stream each", round(4, 2, 2, 6, 6), Passed, "recovered"),
+        ("a gRPC stream each, one ignored", round(3, 1, 2, 4, 5), Untested, "cancelled"),
+        ("one stream", round(1, 0, 4, 4, 6), Passed, "recovered"),
+        ("one stream, one ignored", round(1, 0, 3, 3, 5), Untested, "cancelled"),
+        ("one stream, both ignored", round(1, 0, 2, 2, 4), Untested, "cancelled"),
+        ("one stream, replaced", round(2, 1, 2, 5, 6), Passed, "recovered"),
+    ]);
+}
+
+#[test]
+fn a_late_return_is_blamed_on_timeouts_only_if_the_watch_has_survived() {
+    let round = |kind, open, responses| {
+        let case = with_watches(service(kind).flow(Received, PEER, END - 3000..END), |_| [1, 0]);
+        with_counters(case, |at, member| {
+            if at > END - 3000 {
+                *member = Watches { open, requests: 1, responses, ..*member };
+            }
+        })
+    };
+    assert_hint(&round("long-outage", 1, 1).judge(), "shorten");
+    assert_hint(&round("long-outage", 1, 2).judge(), "compacted");
+    assert_hint(&round("majority-down", 1, 1).judge(), "shorten");
+    assert_hint(&round("majority-down", 0, 1).judge(), "resume each watch");
+}
+
+#[test]
+fn an_exit_is_not_the_services_own_doing_unless_the_failure_took_place() {
+    let exited = || exits(service("no-quorum"), 8000);
+    assert!(exited().judge().is_due_to_client);
+    let unconfirmed = with(exited(), |etcd| etcd.confirmed = Err("healthy".into()));
+    for case in [unconfirmed, exits(unaware("no-quorum"), 8000)] {
+        let report = case.judge();
+        assert!(report.result == Failed && !report.is_due_to_client, "{report:#?}");
+    }
+}
+
+#[test]
 fn a_start_does_not_pass_if_a_request_has_waited_in_vain_beside_an_open_watch() {
     let watches_from = |from: u64| {
         let started = with_grace("start-member-down", 2000, Some(11_000)).ok(7500..END);
         with_watches(started, |at| [0, (!(2000..from).contains(&at)).into()])
     };
     check(vec![
-        ("no first read", watches_from(3000).operation(2100, Some(7100)), Skipped, "missed changes"),
+        ("no first read", watches_from(3000).operation(2100, Some(7100)), Untested, "missed changes"),
         ("a slow first read", watches_from(3000).operation(2100, Some(7500)), Passed, "started"),
         ("a slow start", watches_from(7000).operation(2100, Some(7100)), Passed, "started"),
     ]);

@@ -126,6 +126,7 @@ impl State<'_> {
 
         let log = execution.client.log();
         let since = log.sockets.last_sample().saturating_sub(length);
+        self.usual_resources = log.resources.since(since);
         self.usage.forget_before(&self.etcd.names(), log.start + since);
         let roles = self.usage.members(self.etcd, &log, since, length);
         self.usage.assume_connections_are_used(self.etcd, &log);

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::{Stop, Turn};
+use super::{Condition, Stop, Turn};
 use crate::drill::etcd::History;
 use crate::drill::judge::etcd::{Recording, WRITE_TIME};
+use crate::record::outcome::Outcome;
 
 /// How long a request may take to write on a busy machine.
 const MAX_WRITE_TIME: Duration = Duration::from_secs(4);
@@ -55,6 +56,27 @@ impl Turn<'_, '_> {
             // The query fails if the service has compacted those revisions.
             is_overwritten = self.with_history(|history| history.is_overwritten(revisions)).unwrap_or(false);
         }
+        Ok(())
+    }
+
+    /// Finds out whether a request has any key to write. The leader of an election watches only its own key, which
+    /// never changes. Revoking its lease causes an event on that watch, and none on a watch of other keys.
+    pub(super) fn count_events_on_own_keys(&mut self, round: &mut Recording) -> Result<(), Stop> {
+        let has_leased_keys = round.before.counts.keys > Some(0);
+        if !self.state.etcd.is_private() || !has_leased_keys || !round.may_be_only_writer() {
+            return Ok(());
+        }
+        if round.judge().etcd.is_none_or(|etcd| etcd.outcome != Outcome::CatchUpUnproven) {
+            return Ok(());
+        }
+
+        self.execution.phase("revoking the service's leases, to see whether it watches their keys");
+        // The next round must not blame the service for its reaction.
+        self.state.service = Condition::Damaged;
+        let before = self.with_history(History::count_events)?;
+        self.revoke_all_leases()?;
+        self.observe_for(WRITE_TIME)?;
+        round.seen.events_on_own_keys = Some(self.with_history(History::count_events)?.saturating_sub(before));
         Ok(())
     }
 

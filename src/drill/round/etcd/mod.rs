@@ -26,7 +26,7 @@ use self::starts::UsualStart;
 use self::usage::Usage;
 use super::{Execution, Shared, record_report, server_ports};
 use crate::cluster::Aliases;
-use crate::drill::client::Client;
+use crate::drill::client::{Client, ResourceUse};
 use crate::drill::context::RoundContext;
 use crate::drill::etcd::{CensusLog, Etcd, GrantedLease, HealthLog, LeaseId};
 use crate::drill::judge::Pace;
@@ -52,6 +52,8 @@ struct State<'a> {
     census: &'a CensusLog,
     /// Set by the round without a fault.
     pace: Pace,
+    /// Also from that round.
+    usual_resources: Option<ResourceUse>,
     /// The private lab's counts before the first fault.
     counts: Option<Counts>,
     /// The leases of `--setup`, which do not belong to the service.
@@ -135,6 +137,7 @@ impl<'a> EtcdRounds<'a> {
             health,
             census,
             pace: Pace::default(),
+            usual_resources: None,
             counts: None,
             setup_leases: Vec::new(),
             leases_at_outage: Vec::new(),
@@ -179,10 +182,11 @@ impl<'a> EtcdRounds<'a> {
             client,
             netlink_sockets: Sockets::default(),
             marks: Vec::new(),
+            gaps: Vec::new(),
         };
 
         let report = match plan {
-            Some(plan) => RoundReport { kind: plan.name, ..Turn { execution, state: &mut self.state, plan }.run()? },
+            Some(plan) => Turn { execution, state: &mut self.state, plan }.run()?,
             None => self.state.without_fault(execution)?,
         };
         record_report(context, self.state.turns.conclude(report, plan.is_some_and(Plan::needs_every_turn)))
@@ -196,6 +200,15 @@ impl<'a> EtcdRounds<'a> {
 
 impl Turn<'_, '_> {
     fn run(mut self) -> Result<RoundReport> {
+        let report = RoundReport { kind: self.plan.name, ..self.run_and_record()? };
+        // The service may have failed because the cluster broke, and there may be no later round to notice that.
+        if self.execution.drill.gate.accepts(&report) && self.wait_for_steady_cluster()?.is_none() {
+            return Ok(report.with_outcome(Outcome::Unhealthy(self.state.health.summary())));
+        }
+        Ok(report)
+    }
+
+    fn run_and_record(&mut self) -> Result<RoundReport> {
         if let Err(obstacle) = self.state.etcd.check_needs(self.plan) {
             return Ok(RoundReport::default().with_outcome(Outcome::Unavailable(format!("{obstacle:#}"))));
         }
@@ -217,7 +230,7 @@ impl Turn<'_, '_> {
         let has_not_recovered = report.packets.is_some() && report.recovery_ms.is_none();
         self.state.service = match details.outcome {
             Outcome::ServiceDown { .. } => Condition::Lost(Box::new(Outcome::NotRun)),
-            Outcome::StartsOnlyOnce { .. } | Outcome::BrokenAfterRestart(_) => {
+            Outcome::StartsOnlyOnce(_) | Outcome::BrokenAfterRestart(_) => {
                 Condition::Lost(Box::new(details.outcome.clone()))
             }
             Outcome::NotStaged(_)
@@ -232,6 +245,7 @@ impl Turn<'_, '_> {
             _ if has_not_recovered || report.result == RoundResult::Failed => Condition::Damaged,
             _ => return Ok(report),
         };
+        details.first_message = self.execution.client.log().first_message();
         details.last_messages = self.execution.client.log().last_messages();
         if details.last_messages.iter().any(|message| message.contains("invalid auth token")) {
             details.notes.push(Note::TokenRejected);

@@ -31,7 +31,7 @@ impl Turn<'_, '_> {
         self.execution.phase("restarting the service without a fault");
         self.stop_service()?;
         if self.is_old_run_alive()? {
-            return Err(self.starts_only_once("a process of the first run still uses etcd".into()));
+            return Err(Outcome::StartsOnlyOnce("a process of the first run still uses etcd".into()).into());
         }
 
         // A request from before the start may wait in vain.
@@ -45,7 +45,7 @@ impl Turn<'_, '_> {
             if is_watching && !self.execution.client.has_exited_for_good() {
                 return Err(Outcome::BrokenAfterRestart(error).into());
             }
-            return Err(self.starts_only_once(error));
+            return Err(Outcome::StartsOnlyOnce(error).into());
         };
         self.state.forgive_always(self.execution.client);
 
@@ -68,11 +68,6 @@ impl Turn<'_, '_> {
         Ok(self.execution.client.log().sockets.has_peer_answered())
     }
 
-    fn starts_only_once(&self, error: String) -> Stop {
-        let is_skipped = self.execution.drill.etcd.as_ref().is_some_and(|options| options.may_skip_starts);
-        Outcome::StartsOnlyOnce { error, is_skipped }.into()
-    }
-
     /// The service's leases end too, so that the next run does not wait for its own lock.
     pub(super) fn stop_service(&mut self) -> Result<(), Stop> {
         self.execution.client.stop()?;
@@ -91,6 +86,7 @@ impl Turn<'_, '_> {
         let mut starts = 1;
         loop {
             let at = self.execution.client.sample()?;
+            self.execution.client.log().keep_next_message();
             self.execution.client.start_again();
             if !self.works_without_trying(victims, at, start_time)? {
                 return Ok(Executed {

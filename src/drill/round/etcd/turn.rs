@@ -28,6 +28,7 @@ impl Turn<'_, '_> {
 
         let mut round = self.begin_failure(before, working_since)?;
         self.hold_failure(&mut round)?;
+        self.note_resources(&mut round);
         self.learn_watch_owners(&mut round);
         let missed_write = if round.complication.is_some() { self.keep_missed_write(&mut round)? } else { None };
         self.end_failure(&mut round)?;
@@ -35,6 +36,7 @@ impl Turn<'_, '_> {
         if !prints_error_words_normally {
             round.fault.missed_error.clone_from(&self.execution.client.log().missed_error);
         }
+        self.count_events_on_own_keys(&mut round)?;
 
         self.save(&round)?;
         let report = round.judge();
@@ -50,7 +52,7 @@ impl Turn<'_, '_> {
             let healed = self.execution.client.log().start + round.fault.recovery_start();
             self.state.left.extend(round.before.roles.members.into_iter().map(|member| (member, healed)));
         }
-        self.execution.mark(&round.fault, &report);
+        self.execution.mark(&round.fault, round.pace, &report);
         Ok(report)
     }
 
@@ -71,6 +73,7 @@ impl Turn<'_, '_> {
         let rules = self.prepare(failure, victims)?;
         self.require_steady_start(victims, working_since)?;
 
+        self.execution.client.log().keep_next_message();
         let requested = self.execution.client.sample()?;
         let executed = self.execute(failure, victims, rules)?;
         let completed = self.execution.client.sample()?;
@@ -85,12 +88,6 @@ impl Turn<'_, '_> {
             demand: self.plan.demand,
             effect: self.plan.effect(),
             complication: self.plan.complication(),
-            is_selected_by_kinds: self
-                .execution
-                .drill
-                .etcd
-                .as_ref()
-                .is_some_and(|options| options.is_selected_by_kinds),
             limits: self.execution.drill.limits,
             grace: None,
             pace: self.state.pace,
@@ -154,6 +151,17 @@ impl Turn<'_, '_> {
             check.stop();
         }
         Ok(())
+    }
+
+    fn note_resources(&self, round: &mut Recording) {
+        let log = self.execution.client.log();
+        // A service that keeps being restarted is busy for that reason.
+        if log.last_exit.is_none()
+            && let Some(usual) = self.state.usual_resources
+        {
+            let start_time = round.grace.unwrap_or_default().start_time;
+            round.seen.notes.extend(log.resources.notes(round.fault.active + start_time, usual));
+        }
     }
 
     fn end_failure(&mut self, round: &mut Recording) -> Result<(), Stop> {

@@ -1,0 +1,112 @@
+//! Decides what a round's result means for the exit code.
+//!
+//! The judges give the same result for the same evidence. Only this module may then waive that result, and only here do
+//! `--kinds`, `--strict` and `--accept` decide whether it counts.
+
+use crate::record::outcome::Outcome;
+use crate::record::{RoundReport, RoundResult};
+
+#[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent options")]
+pub(crate) struct Gate {
+    /// The rounds of `--accept`.
+    pub(crate) accepted: Vec<&'static str>,
+    pub(crate) is_strict: bool,
+    pub(crate) allows_offline: bool,
+    pub(crate) has_kinds: bool,
+    /// Whether the drill would test nothing without its start rounds.
+    pub(crate) has_only_starts: bool,
+}
+
+impl Gate {
+    pub(crate) fn apply(&self, mut report: RoundReport) -> RoundReport {
+        if report.etcd.as_ref().is_some_and(|etcd| self.may_skip(&etcd.outcome)) {
+            // In the released JSON, a skipped round has no reasons.
+            let mut parts = std::mem::take(&mut report.reasons);
+            parts.extend(report.hint);
+            return RoundReport { result: RoundResult::Skipped, hint: Some(parts.join("; ")), ..report };
+        }
+        report.accepted = self.accepts(&report);
+        report
+    }
+
+    fn may_skip(&self, outcome: &Outcome) -> bool {
+        match outcome {
+            Outcome::CatchUpUnproven => self.allows_offline || (!self.has_kinds && !self.is_strict),
+            Outcome::MissedFirstWrite => !self.has_kinds && (self.allows_offline || !self.is_strict),
+            Outcome::StartsOnlyOnce(_) => !self.has_only_starts && !self.is_strict,
+            _ => false,
+        }
+    }
+
+    pub(super) fn accepts(&self, report: &RoundReport) -> bool {
+        // Late damage from another round has kept this one from running.
+        let cause = report.etcd.as_ref().and_then(|etcd| etcd.caused_by).unwrap_or(report.kind);
+        report.is_due_to_client && cause == report.kind && self.accepted.contains(&report.kind)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::record::outcome::{CacheSign, Moment};
+
+    fn round(kind: &'static str, outcome: &Outcome) -> RoundReport {
+        RoundReport { kind, ..RoundReport::default() }.with_outcome(outcome.clone())
+    }
+
+    #[test]
+    fn strict_allows_only_the_skips_without_a_cure() {
+        let gates = [
+            Gate::default(),
+            Gate { has_kinds: true, ..Gate::default() },
+            Gate { has_kinds: true, has_only_starts: true, ..Gate::default() },
+            Gate { is_strict: true, ..Gate::default() },
+            Gate { is_strict: true, allows_offline: true, ..Gate::default() },
+        ];
+        for (outcome, skips) in [
+            (Outcome::CatchUpUnproven, [true, false, false, false, true]),
+            (Outcome::MissedFirstWrite, [true, false, false, false, true]),
+            (Outcome::StartsOnlyOnce("exists".into()), [true, true, false, false, false]),
+            (Outcome::WatchesOwnKeys, [true; 5]),
+            (Outcome::NotUsed, [true; 5]),
+            (Outcome::WatchCancelled, [false; 5]),
+        ] {
+            for (gate, is_skipped) in gates.iter().zip(skips) {
+                let report = gate.apply(round("start-alone", &outcome));
+                let expected = if is_skipped { RoundResult::Skipped } else { RoundResult::Untested };
+                assert_eq!((report.result, report.reasons.is_empty()), (expected, is_skipped), "{outcome:?} {gate:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn accept_excuses_only_what_the_service_did_in_a_named_round() {
+        let gate = Gate { accepted: vec!["dead-host", "election"], is_strict: true, ..Gate::default() };
+        let late_damage = |round| Outcome::LateDamage { round, damage: String::new() };
+        for (outcome, is_excused) in [
+            (Outcome::Exited { when: Moment::AfterHeal(Duration::ZERO), exit: String::new() }, true),
+            (Outcome::Cached(CacheSign::NotMoved), true),
+            (Outcome::CatchUpUnproven, true),
+            (Outcome::StartsOnlyOnce(String::new()), true),
+            (late_damage("dead-host"), true),
+            (late_damage("election"), false),
+            (late_damage("no-fault"), false),
+            (Outcome::Unhealthy(String::new()), false),
+            (Outcome::NotStaged(String::new()), false),
+            (Outcome::NotConfirmed(String::new()), false),
+            (Outcome::NotAffected { has_worked: false }, false),
+            (Outcome::Unavailable(String::new()), false),
+            (Outcome::Paused(Duration::ZERO), false),
+            (Outcome::ServiceDown { since: "election", was_restarted: true, error: String::new() }, false),
+            (Outcome::NotRun, false),
+        ] {
+            let report = gate.apply(round("dead-host", &outcome));
+            assert_eq!((report.fails_drill(), report.result), (!is_excused, outcome.result()), "{outcome:?}");
+            assert!(gate.apply(round("no-quorum", &outcome)).fails_drill(), "{outcome:?}");
+        }
+        assert!(!gate.apply(round("dead-host", &Outcome::Recovered(Duration::ZERO))).accepted);
+    }
+}

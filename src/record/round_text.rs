@@ -1,0 +1,141 @@
+//! The prose of a round's report, which the terminal and all views of the record share.
+
+use std::path::Path;
+
+use super::round::{EtcdRound, RoundReport, RoundResult, StuckConnection};
+
+/// Shorter pauses are common on a busy machine, and get no remark.
+const NOTABLE_PAUSE_MS: f64 = 500.0;
+
+impl RoundReport {
+    /// The column RESULT.
+    pub(crate) fn describe_result(&self) -> String {
+        let word = match self.result {
+            RoundResult::Passed if self.hung => "HUNG",
+            RoundResult::Passed => "ok",
+            RoundResult::Failed => "FAILED",
+            RoundResult::Untested => "UNTESTED",
+            RoundResult::Skipped => "skipped",
+        };
+        let accepted = if self.accepted { " (accepted)" } else { "" };
+        let qualifier = self.etcd.as_ref().map_or(self.qualifier(), |etcd| &etcd.summary);
+        if qualifier.is_empty() {
+            return format!("{word}{accepted}");
+        }
+        let separator = if self.etcd.is_some() && self.result != RoundResult::Passed { ":" } else { "," };
+        format!("{word}{accepted}{separator} {qualifier}")
+    }
+
+    /// The result of a skipped or accepted round, with its reason.
+    pub(super) fn explain_waiver(&self) -> String {
+        let mut parts = vec![self.describe_result()];
+        parts.extend(self.reasons.first().or(self.hint.as_ref()).cloned());
+        parts.join("; ")
+    }
+
+    /// A few words on the result of a drill of one peer.
+    fn qualifier(&self) -> &str {
+        match self.result {
+            RoundResult::Passed if self.missing_evidence.is_some() => "output only",
+            RoundResult::Passed | RoundResult::Failed if self.exited.is_some() => "exited",
+            RoundResult::Passed if self.failed_over || self.moved_to.is_some() => "failover",
+            RoundResult::Passed if self.offline => "offline",
+            RoundResult::Passed if self.partly_down => "partly down",
+            RoundResult::Passed if self.down_throughout && !self.hung => "down throughout",
+            _ => "",
+        }
+    }
+
+    /// The lines that explain the result. `out` is the directory of the record.
+    pub(crate) fn details(&self, out: Option<&Path>) -> Vec<String> {
+        let mut lines = match self.result {
+            RoundResult::Failed | RoundResult::Untested => self.describe_problem(out),
+            RoundResult::Passed | RoundResult::Skipped => {
+                self.exited.iter().map(|exit| format!("the service {exit}")).collect()
+            }
+        };
+        lines.extend(self.hint.as_ref().map(|hint| format!("hint: {hint}")));
+        lines.extend(self.notes());
+        lines
+    }
+
+    fn notes(&self) -> impl Iterator<Item = String> {
+        self.etcd.iter().flat_map(|etcd| &etcd.notes).map(|note| format!("note: {note}"))
+    }
+
+    fn describe_problem(&self, out: Option<&Path>) -> Vec<String> {
+        let mut lines = self.reasons.clone();
+        if let Some(error) = self.first_error.as_ref().filter(|error| !lines.iter().any(|line| line.contains(*error))) {
+            lines.push(format!("first error: {error}"));
+        }
+        if let Some(etcd) = &self.etcd {
+            lines.extend(etcd.service_lines());
+            lines.extend(out.zip(etcd.log.as_ref()).map(|(out, log)| format!("log: {}", out.join(log).display())));
+        }
+        lines
+    }
+
+    /// What the times do not show, one sentence each.
+    pub(crate) fn remarks(&self) -> Vec<String> {
+        let is_passed = self.result == RoundResult::Passed;
+        let with_timer = |stuck: &StuckConnection| format!("{stuck} ({})", stuck.describe_timer());
+        let hung = self.stuck.first().map_or("the client".into(), with_timer);
+        let source = self.failover_to.or(self.moved_to);
+        let has_fault = self.packets.is_some();
+        let roles = self.roles.iter().map(|(role, nodes)| format!("{role} = {}", nodes.join(", ")));
+        let idle = self.idle_connections;
+        let line = self.failover_line.as_ref();
+        let restart = if self.etcd.is_none() || is_passed { self.exited.as_ref() } else { None };
+        let remarks = [
+            (is_passed && self.hung)
+                .then(|| format!("{hung} hung until the heal; --notice-within would fail this round")),
+            restart.map(|exited| format!("drill restarted the client, which {exited}")),
+            self.partly_down.then(|| format!("errors continued between the successes; this round had {}", self.errors)),
+            source.map(|endpoint| format!("under the fault, the client exchanged data with {endpoint}")),
+            line.map(|line| format!("counted as a success under the fault: {line}")),
+            (idle > 0).then(|| {
+                format!(
+                    "dead idle connections: {idle}; the client notices only when it writes, so a quiet watch never does"
+                )
+            }),
+            self.missing_evidence.as_ref().map(|reason| format!("judged by output only: {reason}")),
+            (self.paused_ms >= NOTABLE_PAUSE_MS && self.result != RoundResult::Untested).then(|| {
+                format!("drill itself was paused for {:.2} s, so the times are less exact", self.paused_ms / 1e3)
+            }),
+            self.hint.as_ref().map(|hint| format!("hint: {hint}")),
+        ];
+        let remarks = remarks.into_iter().flatten();
+        if has_fault { roles.chain(remarks).collect() } else { remarks.collect() }
+    }
+
+    /// The measurements and the remarks in one line.
+    pub(super) fn summary(&self) -> String {
+        let time = |ms: f64| format!("{:.2} s", ms / 1e3);
+        let first_error = self.first_error_ms.zip(self.first_error.as_ref());
+        let etcd = self.etcd.as_ref().filter(|etcd| !etcd.each_second.is_empty());
+        let parts = [
+            etcd.map(|etcd| format!("{} {} {}", etcd.roles.members.join(","), etcd.each_second, etcd.summary)),
+            Some(format!("successes: {}, errors: {}", self.successes, self.errors)),
+            first_error.map(|(ms, message)| format!("first error after {} ({message})", time(ms))),
+            self.closed_ms.map(|ms| format!("closed its connections after {}", time(ms))),
+            Some(format!("longest gap {}", time(self.longest_gap_ms))),
+            self.recovery_ms.map(|ms| format!("recovered in {}", time(ms))),
+            self.recovery_successes.map(|count| format!("consecutive successes at the end: {count}")),
+        ];
+        parts.into_iter().flatten().chain(self.remarks()).chain(self.notes()).collect::<Vec<_>>().join("; ")
+    }
+}
+
+impl EtcdRound {
+    fn service_lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        if let Some(first) = &self.first_message
+            && !self.last_messages.contains(first)
+        {
+            lines.push(format!("service: {first}"));
+            lines.push("service: ...".into());
+        }
+        lines.extend(self.last_messages.iter().map(|message| format!("service: {message}")));
+        lines
+    }
+}

@@ -95,13 +95,11 @@ impl Checker<'_> {
         let mut numbers = self.stand_ins.clone();
         numbers.extend(self.printed.iter().map(|name| (name.clone(), NUMBER_STAND_IN.into())));
         let with_numbers = planned.filled(&numbers).map_err(Usage)?;
+        let with_nodes = planned.filled(&self.stand_ins).map_err(Usage)?;
 
-        // A scenario without nodes has no such stand-ins.
-        if let Ok(with_nodes) = planned.filled(&self.stand_ins) {
-            match self.check_filled(planned, &with_nodes) {
-                Err(error) if with_nodes != with_numbers && self.is_about_printed_node(&error) => {}
-                result => return result,
-            }
+        match self.check_filled(planned, &with_nodes) {
+            Err(error) if with_nodes != with_numbers && self.is_about_printed_node(&error) => {}
+            result => return result,
         }
         match self.check_filled(planned, &with_numbers) {
             Err(error) if format!("{error:#}").contains(NUMBER_STAND_IN) => {

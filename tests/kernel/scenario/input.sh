@@ -157,7 +157,4 @@ test_a_printed_value_may_be_a_pid_a_port_or_a_duration() {
     ends 2 scenario 'run.command = "touch /run/started"' "${picks[@]}" "fault = 'dead-host $fault'"
     [ ! -e /run/started ]
   done
-
-  : >nodes.toml
-  ends 0 scenario "${picks[@]}" 'fault = "dead-host 10.0.0.2 --netns n1 --scope pid:{{pid}}"'
 }

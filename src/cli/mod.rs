@@ -35,7 +35,7 @@ pub fn run() -> ExitCode {
         Err(error) => return wrong_usage(&error),
     };
     let is_lab_exec = matches!(cli.verb, Verb::Lab(LabArgs { verb: LabVerb::Exec { .. }, .. }));
-    let code = dispatch_with_variable(cli).unwrap_or_else(|error| report(&error, is_lab_exec));
+    let code = dispatch_with_strict_variable(cli).unwrap_or_else(|error| report(&error, is_lab_exec));
     if code == ExitCode::from(CTRL_C_CODE) {
         repeat_ctrl_c();
     }
@@ -60,7 +60,7 @@ fn report(error: &Error, is_lab_exec: bool) -> ExitCode {
 }
 
 /// Adds the variable of `--strict` to the options. A mistyped value is an error, but must not prevent a cleanup.
-fn dispatch_with_variable(cli: Cli) -> Result<ExitCode> {
+fn dispatch_with_strict_variable(cli: Cli) -> Result<ExitCode> {
     let is_cleanup = matches!(cli.verb, Verb::Heal(_) | Verb::Lab(LabArgs { verb: LabVerb::Down { .. }, .. }));
     let mistake = match strict::read_variable() {
         Ok(is_on) => return dispatch(Cli { strict: cli.strict || is_on, ..cli }),
@@ -73,6 +73,7 @@ fn dispatch_with_variable(cli: Cli) -> Result<ExitCode> {
     unsafe {
         std::env::remove_var(strict::VARIABLE);
     }
+    // Only a cleanup that has failed outranks the usage error, so no verdict is needed.
     if let Err(error) = dispatch(Cli { strict: false, ..cli }) {
         out::error(&mistake.to_string());
         return Err(error);

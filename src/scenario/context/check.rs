@@ -34,7 +34,7 @@ pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Re
         faults: BTreeSet::new(),
         stand_ins: BTreeMap::new(),
         printed: BTreeSet::new(),
-        has_unchecked_fault: false,
+        has_unknown_fault_name: false,
         partitions: Vec::new(),
         background_nodes: BTreeMap::new(),
         may_keep_followers: false,
@@ -81,7 +81,7 @@ struct Checker<'a> {
     /// The variables that a command prints, and that can therefore have any value.
     printed: BTreeSet<String>,
     /// Whether `faults` may lack a name, because its step can be checked only at run time.
-    has_unchecked_fault: bool,
+    has_unknown_fault_name: bool,
     partitions: Vec<EarlierPartition>,
     /// The node of each named background step so far.
     background_nodes: BTreeMap<String, Option<String>>,
@@ -120,12 +120,13 @@ impl Checker<'_> {
     /// Keeps what later steps may refer to.
     fn remember_unchecked(&mut self, planned: &PlannedStep, step: &Step) {
         match &step.action {
-            Action::Inject(inject) => {
-                self.has_unchecked_fault = true;
-                if let Ok(injection) = self.context.injection(inject) {
+            Action::Inject(inject) => match self.context.injection(inject) {
+                Ok(injection) => {
+                    self.has_unknown_fault_name |= injection.name().is_none();
                     self.remember_fault(planned, &injection, Vec::new(), None);
                 }
-            }
+                Err(_) => self.has_unknown_fault_name = true,
+            },
             Action::Pick(pick) => self.pick(pick, &Prediction::default()),
             _ => {}
         }
@@ -256,7 +257,7 @@ impl Checker<'_> {
     }
 
     fn fault(&self, name: &str) -> Result<()> {
-        if self.faults.contains(name) || self.has_unchecked_fault {
+        if self.faults.contains(name) || self.has_unknown_fault_name {
             return Ok(());
         }
         let known = if self.faults.is_empty() { "none".into() } else { joined(&self.faults, ", ") };

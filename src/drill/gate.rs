@@ -1,7 +1,7 @@
 //! Decides what a round's result means for the exit code.
 //!
-//! The judges give the same result for the same evidence. Only this module may then waive that result, and only here do
-//! `--kinds`, `--strict` and `--accept` decide whether it counts.
+//! The judges give the same result for the same evidence. What `--kinds`, `--strict` and `--accept` make of that result
+//! is decided here.
 
 use crate::record::outcome::Outcome;
 use crate::record::{RoundReport, RoundResult};
@@ -30,9 +30,15 @@ impl Gate {
         report
     }
 
+    /// Whether a client that keeps no connection may pass without `forgotten`. That has no cure, so strict allows it.
+    pub(super) fn may_skip_forgotten(&self) -> bool {
+        !self.has_kinds
+    }
+
     fn may_skip(&self, outcome: &Outcome) -> bool {
         match outcome {
             Outcome::CatchUpUnproven => self.allows_offline || (!self.has_kinds && !self.is_strict),
+            // Here a request has waited in vain, so a round that the user has named stays untested.
             Outcome::MissedFirstWrite => !self.has_kinds && (self.allows_offline || !self.is_strict),
             Outcome::StartsOnlyOnce(_) => !self.has_only_starts && !self.is_strict,
             _ => false,
@@ -65,14 +71,15 @@ mod tests {
             Gate { has_kinds: true, has_only_starts: true, ..Gate::default() },
             Gate { is_strict: true, ..Gate::default() },
             Gate { is_strict: true, allows_offline: true, ..Gate::default() },
+            Gate { has_kinds: true, allows_offline: true, ..Gate::default() },
         ];
         for (outcome, skips) in [
-            (Outcome::CatchUpUnproven, [true, false, false, false, true]),
-            (Outcome::MissedFirstWrite, [true, false, false, false, true]),
-            (Outcome::StartsOnlyOnce("exists".into()), [true, true, false, false, false]),
-            (Outcome::WatchesOwnKeys, [true; 5]),
-            (Outcome::NotUsed, [true; 5]),
-            (Outcome::WatchCancelled, [false; 5]),
+            (Outcome::CatchUpUnproven, [true, false, false, false, true, true]),
+            (Outcome::MissedFirstWrite, [true, false, false, false, true, false]),
+            (Outcome::StartsOnlyOnce("exists".into()), [true, true, false, false, false, true]),
+            (Outcome::WatchesOwnKeys, [true; 6]),
+            (Outcome::NotUsed, [true; 6]),
+            (Outcome::WatchCancelled, [false; 6]),
         ] {
             for (gate, is_skipped) in gates.iter().zip(skips) {
                 let report = gate.apply(round("start-alone", &outcome));

@@ -89,7 +89,16 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "KIND", value_delimiter = ',')]
     #[arg(help = KINDS_HELP, long_help = kinds_long_help(), hide_possible_values = true)]
     pub(crate) kinds: Vec<String>,
-    /// Run these rounds, but exit with 0 if the client fails them.
+    /// Known failures: rounds that run, but may fail.
+    ///
+    /// Takes the same names as --kinds, and can be repeated. If the client or its request makes such a round FAILED or
+    /// UNTESTED, the row says "(accepted)" and the exit code is unaffected, even with --strict. This also excuses a new
+    /// bug in that round. The report's last line names the accepted rounds that now pass.
+    ///
+    /// A problem with the test itself still fails the drill, such as an unhealthy cluster, a fault that missed, or a
+    /// later round that could not run.
+    ///
+    /// Without --kinds, these rounds are added to the default ones. With --kinds, only its rounds run.
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "ROUND", value_delimiter = ',')]
     #[arg(hide_possible_values = true)]
     accept: Vec<String>,
@@ -146,7 +155,8 @@ pub(crate) struct DrillArgs {
     pub(crate) delay: Option<Duration>,
     /// Save a record of the run in this new or empty directory.
     ///
-    /// It contains junit.xml with one test case per round, timeline.svg, and the output of the client.
+    /// It contains the report in summary.md, junit.xml with one test case per round, timeline.svg, and the output of
+    /// the client.
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
     /// Print the rounds and their rules without running them.

@@ -26,7 +26,10 @@ With PEER, --expect defaults to alive. Without PEER, exits with 3 if a fault can
 pub(super) const DRILL: &str = "Also fail a hang of more than 15s, and errors that keep returning
 
 Sets --notice-within to 15s, or to --down if that is shorter. It does not require a failover; use --max-gap for that. \
---etcd is always strict. PLAYDEAD_STRICT=1 has the same effect.";
+PLAYDEAD_STRICT=1 has the same effect.
+
+--etcd always has limits. There, this option makes a round UNTESTED (exit code 3) instead of skipped if the service may \
+have missed changes or cannot be started twice.";
 
 /// For `mut_args`. The first line of `text` is the summary. A subcommand has the global option at that time only
 /// because clap defers building it.

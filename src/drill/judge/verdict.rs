@@ -57,7 +57,8 @@ impl<'a> Evidence<'a> {
         let report = self.measurements(&measured, &findings);
         if !untested.is_empty() {
             let hint = self.untested_hint(doubt);
-            let is_due_to_client = doubt == Some(Doubt::NoSource) && self.has_fault_held() && missed_error.is_none();
+            let has_met_fault = self.has_fault_held() && self.has_used_peer();
+            let is_due_to_client = doubt == Some(Doubt::NoSource) && has_met_fault && missed_error.is_none();
             return RoundReport { result: RoundResult::Untested, is_due_to_client, reasons: untested, hint, ..report };
         }
 

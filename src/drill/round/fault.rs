@@ -65,8 +65,9 @@ impl Execution<'_> {
         }
 
         // A command or a service has a connection that could be forgotten only if it was seen to keep one.
-        let is_optional =
-            kind == DrillKind::Forgotten && !self.drill.gate.has_kinds && self.client.log().judge != Some(Judge::Lines);
+        let is_optional = kind == DrillKind::Forgotten
+            && self.drill.gate.may_skip_forgotten()
+            && self.client.log().judge != Some(Judge::Lines);
         let longest_connection = {
             let sockets = &self.client.log().sockets;
             sockets.oldest_connection_age().max(sockets.longest_closed_lifetime())

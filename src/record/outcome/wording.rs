@@ -51,7 +51,7 @@ impl Outcome {
             Self::Restarted { is_start: true } => summary("after a restart").hint(MOVE_TO_SETUP),
             Self::NotUsed => summary("the service did not use it"),
             Self::WatchesOwnKeys => summary("watches its own keys")
-                .hint("if the service also watches keys that others write, make --request write one and wait for it"),
+                .hint("if other programs also write a watched key, make --request write that key and wait for it"),
 
             Self::Exited { when, exit } => summary("exited")
                 .reason(format!("{when}, the service {exit}"))
@@ -107,7 +107,8 @@ impl Outcome {
                 .reason("the request did not show that the service caught up after the outage")
                 .hint(
                     "use a --request that writes a watched key and waits, with no timeout of its own, until the \
-                     service shows the new value",
+                     service shows the new value; if the service only holds a lock, use one that writes nothing and \
+                     fails without the lock",
                 ),
             Self::MissedFirstWrite => summary("may have missed changes")
                 .reason("the service did not show a value that the request wrote while it started")
@@ -189,13 +190,13 @@ impl fmt::Display for Note {
             }
             Self::Spins { percent, usual_percent } => write!(
                 f,
-                "the service used or waited for {percent}% of a core during the failure, and {usual_percent}% without \
+                "the service needed {percent}% of a core during the failure, compared with {usual_percent}% without \
                  a fault; look for a busy loop"
             ),
             Self::Grows { added_mib, usual_mib } => write!(
                 f,
-                "the service's memory grew by {added_mib} MiB during the failure, and was {usual_mib} MiB without a \
-                 fault; look for a leak"
+                "the service's memory grew by {added_mib} MiB during the failure (it used {usual_mib} MiB without a \
+                 fault); look for a leak"
             ),
             Self::TokenRejected => f.write_str("etcd rejected the service's token; log in again after that error"),
             Self::HiddenV2Keys => {
@@ -305,14 +306,14 @@ fn cause_hint(cause: &Cause) -> String {
         Cause::NoTimeout { uses_v2: false } => {
             "give each request a deadline, and each watch a read timeout or a keepalive (in Go, DialKeepAliveTime \
              plus DialKeepAliveTimeout), all below the limit; then reconnect to another member; keep the keepalive \
-             interval above 5s (see docs/evidence/etcd-clients.md)"
+             interval above 5s, or etcd closes an idle watch's connection (see docs/evidence/etcd-clients.md)"
         }
         Cause::NoTimeout { uses_v2: true } => {
             "give each request and each watch a deadline below the limit; then reconnect to another member"
         }
         Cause::SlowKeepalive => {
             "the service sends keepalives, but gives up too late; keep their interval plus timeout below the limit, \
-             but the interval above 5s (see docs/evidence/etcd-clients.md)"
+             and the interval above 5s, or etcd closes an idle watch's connection (see docs/evidence/etcd-clients.md)"
         }
         Cause::KeepsTrying => {
             "the service keeps sending some requests to the failed member; avoid a member after an error or a timeout"

@@ -182,6 +182,21 @@ fn strict_fails_the_default_rounds_that_a_better_request_would_test() {
 }
 
 #[test]
+fn traefik_passes_under_strict_only_with_all_four_failures_accepted() {
+    let known = ["hung-process", "dead-host", "no-quorum", "election"];
+    let mut reports = Vec::new();
+    for (name, recording) in load("traefik", |_| ()) {
+        reports.push(RoundReport { kind: name.leak(), ..recording.judge() });
+    }
+    for left_out in known.map(Some).into_iter().chain([None]) {
+        let accepted = known.into_iter().filter(|name| Some(*name) != left_out).collect();
+        let gate = Gate { accepted, is_strict: true, ..Gate::default() };
+        let failing = reports.iter().filter(|report| gate.apply((*report).clone()).fails_drill());
+        assert_eq!(failing.map(|report| report.kind).collect::<Vec<_>>(), Vec::from_iter(left_out));
+    }
+}
+
+#[test]
 fn a_health_url_never_passes_a_long_outage() {
     replay("health-sound", 1, "long-outage:catch-up-unproven");
     replay("health-late-watch", 1, "long-outage:watch-cancelled");

@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::{Case, Census, Recording, counts, rules};
+use super::{Case, Census, Changes, Recording, counts, rules};
 use crate::cluster::Watches;
 use crate::drill::spec::{Complication, Demand};
 use crate::record::outcome::Outcome;
@@ -15,6 +15,8 @@ use crate::record::outcome::Outcome;
 pub(in crate::drill) const WRITE_TIME: Duration = Duration::from_secs(1);
 /// Enough time for a service with an open watch to show the keys that it has read.
 const READ_TIME: Duration = Duration::from_secs(3);
+/// Events are steady if they fall into this many intervals between readings.
+const STEADY_INTERVALS: usize = 3;
 
 impl Recording {
     /// Whether the service is cut off from a cluster that accepts writes, and cannot simply resume afterwards.
@@ -51,7 +53,7 @@ impl Recording {
 pub(super) fn is_undecided(case @ Case { round, .. }: Case) -> bool {
     let reconnected = rules::first_data_after(case, round.fault.ended()).unwrap_or_default();
     let awaits_reading = readings(round, &(reconnected..round.fault.end)).len() < 2;
-    let awaits_event = round.may_be_only_writer() && !has_events_since_outage(round);
+    let awaits_event = round.may_be_only_writer() && !do_watches_see_own_writes(round);
     (round.must_catch_up() && (awaits_reading || awaits_event)) || lacks_events(round) || has_cancelled_watch(round)
 }
 
@@ -92,8 +94,8 @@ pub(super) fn has_cancelled_watch(round: &Recording) -> bool {
     has_cancellation
 }
 
-/// Whether etcd has cancelled any watch since the heal, even one that the service has replaced.
-pub(super) fn has_cancellation(round: &Recording) -> bool {
+/// Only for a hint, because it also counts a watch that the service has replaced, and a progress notification.
+pub(super) fn may_have_had_cancellation(round: &Recording) -> bool {
     let Some(base) = reading_before_heal(round) else { return false };
     readings(round, &round.working_time()).iter().any(|later| count_cancellations(base, later) > 0)
 }
@@ -107,6 +109,7 @@ fn count_cancellations(base: &Census, later: &Census) -> u64 {
 ///
 /// A gRPC client's stream ends when it closes. A stream of the JSON gateway ends right after its only request, although
 /// it stays open. So the number of streams is the answer, unless the counts show one with several requests.
+/// If a service has such a stream beside one of the gateway, the result is too high, and can hide a cancellation.
 fn count_requests(base: &Census, later: &Census) -> u64 {
     let received = increase(base, later, |member| member.requests);
     if !later.watches.values().flatten().any(|member| member.counts_stream_ends) {
@@ -127,9 +130,23 @@ pub(super) fn unproven(case @ Case { round, .. }: Case) -> Option<Outcome> {
     if !round.must_catch_up() || case.has_restarted() || has_request_waited_for_write(round) {
         return None;
     }
-    let has_own_events =
-        has_events_since_outage(round) || round.seen.events_on_own_keys >= Some(round.before.counts.watches.max(1));
-    Some(if round.may_be_only_writer() && has_own_events { Outcome::WatchesOwnKeys } else { Outcome::CatchUpUnproven })
+    let is_only_writer = round.may_be_only_writer() && do_watches_see_own_writes(round);
+    Some(if is_only_writer { Outcome::WatchesOwnKeys } else { Outcome::CatchUpUnproven })
+}
+
+/// With several watches, an occasional event is not enough: one watch may be on an election, and another on a
+/// configuration. Steady events are those of a service that stores its data in etcd, as kube-apiserver does.
+fn do_watches_see_own_writes(round: &Recording) -> bool {
+    let other_watches = round.before.counts.watches.saturating_sub(1);
+    if let Some(Changes { keys, events }) = round.seen.after_revocation {
+        // Each change gives a watch at most one event, so every watch has had one.
+        return events > other_watches * keys;
+    }
+    if other_watches == 0 {
+        return has_events_since_outage(round);
+    }
+    let intervals = events_between_readings(round, &round.working_time());
+    intervals.into_iter().filter(|has_events| *has_events).count() >= STEADY_INTERVALS
 }
 
 /// The outcome of a start with a member down, if only a later request has succeeded, after one had waited in vain.

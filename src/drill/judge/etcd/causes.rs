@@ -50,7 +50,7 @@ pub(super) fn explain_disruption(case: Case, breach: Breach) -> Outcome {
 pub(super) fn explain_lapse(case: Case, lapse: Lapse) -> Outcome {
     let guess = match (case.round.complication, of_failed_recovery(case)) {
         (Some(Complication::Restore), _) => Cause::Restored,
-        (Some(Complication::Compaction), _) if catch_up::has_cancellation(case.round) => Cause::Compacted,
+        (Some(Complication::Compaction), _) if catch_up::may_have_had_cancellation(case.round) => Cause::Compacted,
         (None, guess) | (_, guess @ Cause::Slow) => guess,
         (Some(Complication::Compaction), _) => Cause::Compacted,
         (Some(Complication::Start), _) => Cause::NeedsEtcdToStart,

@@ -89,8 +89,8 @@ pub(in crate::drill) struct Observations {
     pub(in crate::drill) awaited_check: Option<CheckKind>,
     /// Whether the request that drill started just before the heal has written nothing to etcd.
     pub(in crate::drill) lacks_write: bool,
-    /// The events that etcd sent when drill revoked the service's leases after the round. `None` if drill has not.
-    pub(in crate::drill) events_on_own_keys: Option<u64>,
+    /// Set if drill has revoked the service's leases after the round, to see whether it watches their keys.
+    pub(in crate::drill) after_revocation: Option<Changes>,
     #[serde(skip)]
     pub(in crate::drill) notes: Vec<Note>,
 }
@@ -100,6 +100,14 @@ pub(in crate::drill) struct FailedCheck {
     pub(in crate::drill) check: CheckKind,
     pub(in crate::drill) at: Duration,
     pub(in crate::drill) message: String,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(in crate::drill) struct Changes {
+    /// How often a key was written or deleted.
+    pub(in crate::drill) keys: u64,
+    /// The events that etcd has sent for those changes.
+    pub(in crate::drill) events: u64,
 }
 
 /// A recording under one assumption about drill's pauses.

@@ -6,7 +6,7 @@ use super::case::{Case, END, PEER, assert_hint, ms};
 use super::etcd::{check, service, unaware, with, with_lease, with_watches};
 use crate::cluster::Watches;
 use crate::drill::judge::Observed;
-use crate::drill::judge::etcd::Grace;
+use crate::drill::judge::etcd::{Changes, Grace};
 use crate::inject::Flow::Received;
 use crate::record::RoundResult::{Failed, Passed, Skipped, Untested};
 
@@ -114,7 +114,6 @@ fn a_round_does_not_pass_unless_the_requests_show_that_the_service_has_caught_up
     for kind in ["long-outage", "start-alone"] {
         let writes = |events| with_events(kind, events);
         let reads = |events| with(writes(events), |etcd| etcd.seen.lacks_write = true);
-        let revoked = |events| with(reads(0..0), |etcd| etcd.seen.events_on_own_keys = Some(events));
         let grace = Grace { from: ms(11_000), until: Some(ms(15_000)), ..Grace::default() };
         let missed = "missed changes";
         let opens_watch_at = |time| {
@@ -132,8 +131,6 @@ fn a_round_does_not_pass_unless_the_requests_show_that_the_service_has_caught_up
             ("waits, but writes nothing", reads(0..0).operation(9000, Some(12_100)), Untested, missed),
             ("the service writes its own keys", reads(0..END), Skipped, "own keys"),
             ("the same with a health page", reads(0..END).lines(2000..12_000), Untested, missed),
-            ("an election", revoked(1), Skipped, "own keys"),
-            ("a lock beside a watch of other keys", revoked(0), Untested, missed),
             ("no watch", opens_watch_at(END), Passed, "recovered"),
             ("a watch between two readings", opens_watch_at(1200), Untested, missed),
             ("a watch after the last reading", opens_watch_at(1900), Untested, missed),
@@ -142,6 +139,28 @@ fn a_round_does_not_pass_unless_the_requests_show_that_the_service_has_caught_up
             ("exits", exits(with(reads(0..0), |etcd| etcd.grace = Some(grace)), 11_500), Passed, "after a restart"),
         ]);
     }
+}
+
+#[test]
+fn a_watch_of_the_services_own_key_does_not_speak_for_another_watch() {
+    let round = |watches, events, after_revocation| {
+        let case = with_counters(with_events("start-alone", events), |_, member| member.open = watches);
+        with(case, |etcd| {
+            etcd.before.counts.watches = watches;
+            etcd.seen.lacks_write = true;
+            etcd.seen.after_revocation = after_revocation;
+        })
+    };
+    let revoked = |watches, events| round(watches, 0..0, Some(Changes { keys: 2, events }));
+    check(vec![
+        ("an election sees its campaign", round(1, 13_000..13_001, None), Skipped, "own keys"),
+        ("the same beside another watch", round(2, 13_000..13_001, None), Untested, "missed changes"),
+        ("a data store", round(50, 0..END, None), Skipped, "own keys"),
+        ("an election sees its lease end", revoked(1, 1), Skipped, "own keys"),
+        ("with two observers", revoked(2, 4), Skipped, "own keys"),
+        ("beside a watch of other keys", revoked(2, 2), Untested, "missed changes"),
+        ("only a watch of other keys", revoked(1, 0), Untested, "missed changes"),
+    ]);
 }
 
 #[test]

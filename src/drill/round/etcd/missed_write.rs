@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::{Condition, Stop, Turn};
 use crate::drill::etcd::History;
-use crate::drill::judge::etcd::{Recording, WRITE_TIME};
+use crate::drill::judge::etcd::{Changes, Recording, WRITE_TIME};
 use crate::record::outcome::Outcome;
 
 /// How long a request may take to write on a busy machine.
@@ -62,8 +62,8 @@ impl Turn<'_, '_> {
     /// Finds out whether a request has any key to write. The leader of an election watches only its own key, which
     /// never changes. Revoking its lease causes an event on that watch, and none on a watch of other keys.
     pub(super) fn count_events_on_own_keys(&mut self, round: &mut Recording) -> Result<(), Stop> {
-        let has_leased_keys = round.before.counts.keys > Some(0);
-        if !self.state.etcd.is_private() || !has_leased_keys || !round.may_be_only_writer() {
+        let leased_keys = round.before.counts.keys.unwrap_or_default();
+        if !self.state.etcd.is_private() || leased_keys == 0 || !round.may_be_only_writer() {
             return Ok(());
         }
         if round.judge().etcd.is_none_or(|etcd| etcd.outcome != Outcome::CatchUpUnproven) {
@@ -71,12 +71,17 @@ impl Turn<'_, '_> {
         }
 
         self.execution.phase("revoking the service's leases, to see whether it watches their keys");
-        // The next round must not blame the service for its reaction.
+        // The judge has waited out the recovery limit. What follows is a reaction to drill, and not late damage.
         self.state.service = Condition::Damaged;
-        let before = self.with_history(History::count_events)?;
+        let before = self.with_history(History::count_puts_and_events)?;
         self.revoke_all_leases()?;
         self.observe_for(WRITE_TIME)?;
-        round.seen.events_on_own_keys = Some(self.with_history(History::count_events)?.saturating_sub(before));
+
+        let after = self.with_history(History::count_puts_and_events)?;
+        round.seen.after_revocation = Some(Changes {
+            keys: leased_keys + after.keys.saturating_sub(before.keys),
+            events: after.events.saturating_sub(before.events),
+        });
         Ok(())
     }
 

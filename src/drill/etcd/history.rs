@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use super::{ETCDCTL_ENDPOINTS, Etcd};
 use crate::cluster::EtcdMember;
-use crate::drill::judge::etcd::Changes;
 use crate::lab::Backup;
 
 /// `playdead`, in base64. Writing it advances the revision.
@@ -111,14 +110,13 @@ impl<'a> History<'a> {
         self.header_number("revision")
     }
 
-    /// Since the start of the members. Each applies every put, but sends only the events of its own watches.
-    pub(in crate::drill) fn count_puts_and_events(&self) -> Result<Changes> {
+    /// The events that all members have sent to watches since their start.
+    pub(in crate::drill) fn count_events(&self) -> Result<u64> {
         let mut events = 0;
         for name in self.etcd.names() {
             events += self.etcd.member(&name)?.watches()?.events;
         }
-        let keys = self.etcd.member(&self.etcd.names()[0])?.puts()?;
-        Ok(Changes { keys, events })
+        Ok(events)
     }
 
     pub(in crate::drill) fn raft_term(&self) -> Result<i64> {

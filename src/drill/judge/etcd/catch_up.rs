@@ -15,8 +15,6 @@ use crate::record::outcome::Outcome;
 pub(in crate::drill) const WRITE_TIME: Duration = Duration::from_secs(1);
 /// Enough time for a service with an open watch to show the keys that it has read.
 const READ_TIME: Duration = Duration::from_secs(3);
-/// Events are steady if they fall into this many intervals between readings.
-const STEADY_INTERVALS: usize = 3;
 
 impl Recording {
     /// Whether the service is cut off from a cluster that accepts writes, and cannot simply resume afterwards.
@@ -134,19 +132,15 @@ pub(super) fn unproven(case @ Case { round, .. }: Case) -> Option<Outcome> {
     Some(if is_only_writer { Outcome::WatchesOwnKeys } else { Outcome::CatchUpUnproven })
 }
 
-/// With several watches, an occasional event is not enough: one watch may be on an election, and another on a
-/// configuration. Steady events are those of a service that stores its data in etcd, as kube-apiserver does.
+/// etcd does not count events by watch. With several watches, all events may be those of an election, while another
+/// watch is on a configuration.
 fn do_watches_see_own_writes(round: &Recording) -> bool {
     let other_watches = round.before.counts.watches.saturating_sub(1);
     if let Some(Changes { keys, events }) = round.seen.after_revocation {
         // Each change gives a watch at most one event, so every watch has had one.
         return events > other_watches * keys;
     }
-    if other_watches == 0 {
-        return has_events_since_outage(round);
-    }
-    let intervals = events_between_readings(round, &round.working_time());
-    intervals.into_iter().filter(|has_events| *has_events).count() >= STEADY_INTERVALS
+    other_watches == 0 && has_events_since_outage(round)
 }
 
 /// The outcome of a start with a member down, if only a later request has succeeded, after one had waited in vain.

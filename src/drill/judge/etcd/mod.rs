@@ -246,10 +246,8 @@ impl<'a> Case<'a> {
             Some(EtcdRound { roles, notes, each_second: strip::each_second(evidence), ..EtcdRound::default() });
 
         let mut report = report.with_outcome(outcome);
-        // An exit or a failed check is reported even if the failure has missed the service.
-        if report.result == RoundResult::Failed && !doubts::has_failure_reached_service(self) {
-            report.is_due_to_client = false;
-        }
+        // An exit, a failed check or a missing key is reported even if the failure has missed the service.
+        report.is_due_to_client &= doubts::has_failure_reached_service(self);
         report
     }
 

@@ -393,7 +393,9 @@ fn a_failed_round_names_the_stuck_connection_and_the_cure() {
     assert!(report.reasons[1].contains("10.0.0.9:1 -> 10.0.0.1:7000 of app"), "{report:#?}");
     assert_hint(&report, "deadline");
     assert_eq!(report.etcd.unwrap().each_second, ".|xxxxxxxxxx|");
-    assert_hint(&frozen("dead-host", &[(6000, Tcp::Write); 17]), "sends keepalives");
+    for hint in ["sends keepalives", "above 5s", "etcd-clients.md"] {
+        assert_hint(&frozen("dead-host", &[(6000, Tcp::Write); 17]), hint);
+    }
     assert_hint(&frozen("no-quorum", &[]), "Grpc-Metadata-Hasleader");
     assert_hint(&frozen("no-quorum", &[(3000, Close)]), "deadlock");
     assert_hint(&service("dead-process").flow(Sent, PEER, 2100..12_000).ok(12_100..END).judge(), "all members");

@@ -155,7 +155,7 @@ fn a_watch_of_the_services_own_key_does_not_speak_for_another_watch() {
     check(vec![
         ("an election sees its campaign", round(1, 13_000..13_001, None), Skipped, "own keys"),
         ("the same beside another watch", round(2, 13_000..13_001, None), Untested, "missed changes"),
-        ("a data store", round(50, 0..END, None), Skipped, "own keys"),
+        ("a heartbeat beside another watch", round(2, 0..END, None), Untested, "missed changes"),
         ("an election sees its lease end", revoked(1, 1), Skipped, "own keys"),
         ("with two observers", revoked(2, 4), Skipped, "own keys"),
         ("beside a watch of other keys", revoked(2, 2), Untested, "missed changes"),
@@ -234,6 +234,15 @@ fn an_exit_is_not_the_services_own_doing_unless_the_failure_took_place() {
     for case in [unconfirmed, exits(unaware("no-quorum"), 8000)] {
         let report = case.judge();
         assert!(report.result == Failed && !report.is_due_to_client, "{report:#?}");
+    }
+}
+
+#[test]
+fn a_missing_watch_is_not_the_services_own_doing_unless_the_failure_reached_it() {
+    for (case, is_due_to_client) in [(service("dead-host"), true), (unaware("dead-host"), false)] {
+        let report = with_watches(case.ok(2000..END), |at| [(at < 2000).into(), 0]).judge();
+        assert_eq!(report.etcd.unwrap().outcome.code(), "watches-missing");
+        assert_eq!(report.is_due_to_client, is_due_to_client);
     }
 }
 

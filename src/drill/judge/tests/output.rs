@@ -1,10 +1,10 @@
 //! Clients whose output agrees with their traffic.
 
 use super::case::Tcp::{Reply, Request};
-use super::case::{Case, END, assert_fails, assert_hint, assert_is, ms};
+use super::case::{Case, END, PEER, assert_fails, assert_hint, assert_is, ms};
 use crate::drill::judge::Observed;
 use crate::drill::spec::DrillKind::{DeadHost, DeadProcess, Forgotten, HungProcess, PowerCycle, Slow};
-use crate::inject::Cause;
+use crate::inject::{Cause, Flow};
 use crate::record::RoundResult::{Failed, Passed, Untested};
 
 #[test]
@@ -18,6 +18,23 @@ fn times_count_from_the_injection_and_from_the_heal() {
 #[test]
 fn an_error_during_the_commit_counts() {
     assert_eq!(Case::reading(DeadProcess).error(2005).ok(12_000..END).judge().first_error_ms, Some(5.0));
+}
+
+#[test]
+fn the_timeline_gets_a_gap_only_for_a_client_that_stalls() {
+    let gaps = |mut case: Case| case.trace().gaps(ms(1995), ms(END), case.pace().stall());
+    assert_eq!(gaps(Case::reading(DeadHost).ok(12_500..END)), [[ms(1995), ms(12_500)]]);
+    assert_eq!(gaps(Case::reading(DeadHost)), [[ms(1995), ms(END)]]);
+    assert!(gaps(Case::reading(DeadHost).ok(2000..END)).is_empty());
+}
+
+#[test]
+fn successes_without_a_source_are_due_to_the_client_only_if_it_used_the_peer() {
+    let never_used = Case::empty(DeadHost).lines(0..2000).flow(Flow::Sent, PEER, 2100..2101);
+    for (case, is_due_to_client) in [(Case::reading(DeadHost), true), (never_used, false)] {
+        let report = case.lines(2000..12_000).ok(12_000..END).judge();
+        assert_eq!((report.result, report.is_due_to_client), (Untested, is_due_to_client), "{report:#?}");
+    }
 }
 
 #[test]

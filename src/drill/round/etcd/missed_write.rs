@@ -61,7 +61,7 @@ impl Turn<'_, '_> {
 
     /// Finds out whether a request has any key to write. The leader of an election watches only its own key, which
     /// never changes. Revoking its lease causes an event on that watch, and none on a watch of other keys.
-    pub(super) fn count_events_on_own_keys(&mut self, round: &mut Recording) -> Result<(), Stop> {
+    pub(super) fn revoke_leases_and_count_events(&mut self, round: &mut Recording) -> Result<(), Stop> {
         let leased_keys = round.before.counts.keys.unwrap_or_default();
         if !self.state.etcd.is_private() || leased_keys == 0 || !round.may_be_only_writer() {
             return Ok(());
@@ -73,15 +73,15 @@ impl Turn<'_, '_> {
         self.execution.phase("revoking the service's leases, to see whether it watches their keys");
         // The judge has waited out the recovery limit. What follows is a reaction to drill, and not late damage.
         self.state.service = Condition::Damaged;
-        let before = self.with_history(History::count_puts_and_events)?;
+        let puts_before = self.count_puts()?;
+        let events_before = self.with_history(History::count_events)?;
         self.revoke_all_leases()?;
         self.observe_for(WRITE_TIME)?;
 
-        let after = self.with_history(History::count_puts_and_events)?;
-        round.seen.after_revocation = Some(Changes {
-            keys: leased_keys + after.keys.saturating_sub(before.keys),
-            events: after.events.saturating_sub(before.events),
-        });
+        let events = self.with_history(History::count_events)?.saturating_sub(events_before);
+        if let (Some(before), Some(after)) = (puts_before, self.count_puts()?) {
+            round.seen.after_revocation = Some(Changes { keys: leased_keys + after.saturating_sub(before), events });
+        }
         Ok(())
     }
 

@@ -36,7 +36,7 @@ impl Turn<'_, '_> {
         if !prints_error_words_normally {
             round.fault.missed_error.clone_from(&self.execution.client.log().missed_error);
         }
-        self.count_events_on_own_keys(&mut round)?;
+        self.revoke_leases_and_count_events(&mut round)?;
 
         self.save(&round)?;
         let report = round.judge();

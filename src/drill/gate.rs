@@ -20,7 +20,7 @@ pub(crate) struct Gate {
 
 impl Gate {
     pub(crate) fn apply(&self, mut report: RoundReport) -> RoundReport {
-        if report.etcd.as_ref().is_some_and(|etcd| self.may_skip(&etcd.outcome)) {
+        if self.skips(&report) {
             // In the released JSON, a skipped round has no reasons.
             let mut parts = std::mem::take(&mut report.reasons);
             parts.extend(report.hint);
@@ -35,8 +35,14 @@ impl Gate {
         !self.has_kinds
     }
 
-    fn may_skip(&self, outcome: &Outcome) -> bool {
-        match outcome {
+    /// Whether the round would fail the drill, and does not because it is skipped or accepted.
+    pub(super) fn waives(&self, report: &RoundReport) -> bool {
+        self.skips(report) || self.accepts(report)
+    }
+
+    fn skips(&self, report: &RoundReport) -> bool {
+        let Some(etcd) = &report.etcd else { return false };
+        match etcd.outcome {
             Outcome::CatchUpUnproven => self.allows_offline || (!self.has_kinds && !self.is_strict),
             // Here a request has waited in vain, so a round that the user has named stays untested.
             Outcome::MissedFirstWrite => !self.has_kinds && (self.allows_offline || !self.is_strict),
@@ -45,7 +51,7 @@ impl Gate {
         }
     }
 
-    pub(super) fn accepts(&self, report: &RoundReport) -> bool {
+    fn accepts(&self, report: &RoundReport) -> bool {
         // Late damage from another round has kept this one from running.
         let cause = report.etcd.as_ref().and_then(|etcd| etcd.caused_by).unwrap_or(report.kind);
         report.is_due_to_client && cause == report.kind && self.accepted.contains(&report.kind)

@@ -62,6 +62,7 @@ fn the_turns_of_a_round_are_one_test_case_that_passes_only_with_evidence() {
         (Passed, turn(Skipped), None),
         (Skipped, turn(Skipped), Some(r#"<skipped message="skipped; a &lt;hint&gt;""#)),
         (Passed, accepted, Some(r#"<skipped message="FAILED (accepted); a reason""#)),
+        (Passed, RoundReport { has_pending_turn: true, ..turn(Passed) }, Some(r#"<error message="the round did not"#)),
         (Passed, turn(Failed), Some("a reason\nhint: a &lt;hint&gt;</failure>")),
     ] {
         let [_, junit, _] = views(&[("1", turn(first)), ("1.2", second)]);

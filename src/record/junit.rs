@@ -13,6 +13,7 @@ use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
 
 use super::event::RunResult;
 use super::round::RoundReport;
+use super::round_text::INSIDE_RECORD;
 use super::story::{Step, Story, step_order};
 
 /// The output of each step's command.
@@ -73,13 +74,19 @@ fn case(story: &Story, name: &str, steps: &[&Step], outputs: &Outputs) -> TestCa
         output.extend(outputs.get(step.id).filter(|printed| !printed.is_empty()).map(ToString::to_string));
     }
 
-    let mut case =
-        TestCase::new(xml_text(name), deciding_step(steps).map_or_else(TestCaseStatus::skipped, step_status));
+    let mut case = TestCase::new(xml_text(name), case_status(steps));
     case.set_time(seconds(took));
     if !output.is_empty() {
         case.set_system_out(xml_text(&output.join("\n")));
     }
     case
+}
+
+fn case_status(steps: &[&Step]) -> TestCaseStatus {
+    if steps.last().and_then(|step| step.round()).is_some_and(|round| round.has_pending_turn) {
+        return status(RunResult::Interrupted, "the round did not finish");
+    }
+    deciding_step(steps).map_or_else(TestCaseStatus::skipped, step_status)
 }
 
 /// A turn with a problem decides its round. A skipped one does so only if no other has passed.
@@ -108,7 +115,7 @@ fn step_status(step: &Step) -> TestCaseStatus {
 }
 
 fn with_details(mut status: TestCaseStatus, round: &RoundReport) -> TestCaseStatus {
-    let details = round.details(Some(Path::new(""))).join("\n");
+    let details = round.details(Some(Path::new(INSIDE_RECORD))).join("\n");
     status.set_description(xml_text(&format!("{}\n{details}", round.describe_result())));
     status
 }

@@ -24,6 +24,9 @@ pub(crate) struct RoundReport {
     /// Whether it has not passed because of the client or its requests, rather than the cluster, the fault or drill.
     #[serde(skip)]
     pub(crate) is_due_to_client: bool,
+    /// Whether the round goes on with another member, so that this is not its result.
+    #[serde(skip)]
+    pub(crate) has_pending_turn: bool,
     /// Why the round did not pass.
     pub(crate) reasons: Vec<String>,
     pub(crate) hint: Option<String>,
@@ -190,7 +193,7 @@ impl RoundReport {
             Outcome::Unavailable(_) => etcd.unavailable = true,
             _ => {}
         }
-        let is_due_to_client = outcome.is_due_to_service();
+        let is_due_to_client = outcome.is_due_to_client();
         etcd.outcome = outcome;
         Self { result, is_due_to_client, reasons: wording.reasons, hint: wording.hint, etcd: Some(etcd), ..self }
     }

@@ -6,6 +6,8 @@ use super::round::{EtcdRound, RoundReport, RoundResult, StuckConnection};
 
 /// Shorter pauses are common on a busy machine, and get no remark.
 const NOTABLE_PAUSE_MS: f64 = 500.0;
+/// The record's directory, as its own files refer to it.
+pub(crate) const INSIDE_RECORD: &str = "";
 
 impl RoundReport {
     /// The column RESULT.

@@ -10,6 +10,7 @@ test_an_accepted_round_joins_the_default_ones_but_not_those_of_kinds() {
   holds '[.plan[1:][].text] | length == 16 and .[-3] == "restore"'
   drill 0 --etcd --dry-run --accept restore --kinds 'election, dead-host' -- true
   holds '[.plan[1:][].text] == ["election", "dead-host"]'
+  grep -q -- '--accept has no effect on restore' drill.log
   drill 2 --etcd --accept forgotten -- true
 }
 
@@ -64,6 +65,14 @@ test_accept_does_not_excuse_a_lab_that_breaks_in_the_last_round() {
   drill 3 "${brief[@]}" --timeout 15s --kinds all-refused --accept all-refused --request ./works.sh \
     --privileged --when-alone 'pkill -KILL -x etcd; false' -- ./agent.py
   holds '.rounds[1] | .code == "etcd-unhealthy" and .accepted == false'
+}
+
+# The second start kills the members, and then fails.
+# tier: slow
+test_a_skip_does_not_hide_a_lab_that_breaks() {
+  drill 3 "${brief[@]}" --timeout 15s --kinds all-refused,start-alone --request ./works.sh --privileged -- \
+    sh -c 'mkdir "$PLAYDEAD_WORK/initialized" && exec ./agent.py; pkill -KILL -x etcd; false'
+  holds '[.rounds[1:][].code] == ["ok", "etcd-unhealthy"]'
 }
 
 # tier: extra

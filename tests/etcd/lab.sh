@@ -60,6 +60,13 @@ test_an_etcd_from_a_relative_path_entry_restarts_from_any_directory() {
   ends 0 playdead lab down --purge
 }
 
+test_a_mistyped_strict_variable_does_not_keep_a_lab_up() {
+  playdead lab up --etcd 1 --heartbeat-interval 50
+  PLAYDEAD_STRICT=ture ends 2 playdead lab down --purge
+  says 'invalid PLAYDEAD_STRICT'
+  prints_nothing ip netns list
+}
+
 test_an_odd_version_is_unknown_and_a_failing_one_creates_no_lab() {
   wrap_etcd $'odd\e[2J' "printf 'etcd Version: \\033[2J\\377\\n'"
   ends 0 playdead lab up --etcd 1 --heartbeat-interval 50 --etcd-binary $'odd\e[2J'

@@ -28,8 +28,8 @@ pub(super) const DRILL: &str = "Also fail a hang of more than 15s, and errors th
 Sets --notice-within to 15s, or to --down if that is shorter. It does not require a failover; use --max-gap for that. \
 PLAYDEAD_STRICT=1 has the same effect.
 
---etcd always has limits. There, this option makes a round UNTESTED (exit code 3) instead of skipped if the service may \
-have missed changes or cannot be started twice.";
+With --etcd, the limits always apply. --strict then makes a round UNTESTED (exit code 3) instead of skipped if the \
+service may have missed changes or cannot be started twice.";
 
 /// For `mut_args`. The first line of `text` is the summary. A subcommand has the global option at that time only
 /// because clap defers building it.

@@ -141,9 +141,11 @@ impl Log {
         self.trace.add(if is_command { at } else { self.start.elapsed() }, observed);
     }
 
-    /// Call this just before the injection.
+    /// Call this just before the injection, and before each start under a fault.
     pub(in crate::drill) fn keep_next_message(&mut self) {
-        self.messages.get_or_insert_default().is_after_injection = true;
+        let messages = self.messages.get_or_insert_default();
+        messages.first = None;
+        messages.is_after_injection = true;
     }
 
     pub(in crate::drill) fn first_message(&self) -> Option<String> {

@@ -238,7 +238,7 @@ impl Outcome {
     }
 
     /// See [`RoundReport::is_due_to_client`](super::RoundReport::is_due_to_client).
-    pub(super) fn is_due_to_service(&self) -> bool {
+    pub(super) fn is_due_to_client(&self) -> bool {
         matches!(
             self,
             Self::Exited { .. }

@@ -53,7 +53,7 @@ impl EtcdSummary {
             let rounds: BTreeSet<_> = unmet.filter(|row| !is_after_stop(row)).map(|row| row.kind).collect();
             verdict = format!("{} of {} rounds did not pass", rounds.len(), self.options.plans.len());
         }
-        verdict.push_str(&describe_accepted(rows, result, accepted));
+        verdict.push_str(&describe_accepted(rows, accepted));
 
         let mut outcomes = rows.iter().filter_map(|row| row.etcd.as_ref()).map(|etcd| &etcd.outcome);
         if outcomes.any(|outcome| matches!(outcome, Outcome::StartsOnlyOnce(_))) {

@@ -14,7 +14,7 @@ use crate::drill::Drill;
 use crate::fault::joined;
 use crate::mask::mask;
 use crate::record::{
-    DrillReport, Event, FORMAT, RoundReport, RoundResult, RunResult, Stamped, line, step_order, truncate,
+    DrillReport, Event, FORMAT, INSIDE_RECORD, RoundReport, RoundResult, RunResult, Stamped, line, step_order, truncate,
 };
 use crate::recorded_run::Ended;
 use crate::render;
@@ -59,12 +59,12 @@ impl Report {
         sections.join("\n")
     }
 
-    /// The same for the record, whose paths are relative to its directory. A running drill has no `outcome`.
+    /// The same for the record. A running drill has no `outcome`.
     pub(super) fn for_record(&self, events: &[Stamped], outcome: Option<RunResult>) -> DrillReport {
         let rounds = rounds(events);
         DrillReport {
             round_names: self.drill.round_names(),
-            body: self.sections(&rounds, Some(Path::new(""))).join("\n"),
+            body: self.sections(&rounds, Some(Path::new(INSIDE_RECORD))).join("\n"),
             verdict: outcome.map(|outcome| self.verdict(&rounds, outcome)),
         }
     }
@@ -105,7 +105,7 @@ impl Report {
             RunResult::Passed => self.describe_pass(rounds, faults),
             RunResult::Broken | RunResult::Interrupted => outcome.text().into(),
         };
-        verdict + &describe_accepted(rounds, outcome, accepted)
+        verdict + &describe_accepted(rounds, accepted)
     }
 
     /// Names the rounds that have passed only because no limit was set.

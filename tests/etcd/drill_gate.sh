@@ -10,7 +10,6 @@ test_an_accepted_round_joins_the_default_ones_but_not_those_of_kinds() {
   holds '[.plan[1:][].text] | length == 16 and .[-3] == "restore"'
   drill 0 --etcd --dry-run --accept restore --kinds 'election, dead-host' -- true
   holds '[.plan[1:][].text] == ["election", "dead-host"]'
-  grep -q -- '--accept has no effect on restore' drill.log
   drill 2 --etcd --accept forgotten -- true
 }
 

@@ -19,8 +19,9 @@ test_lists_accumulate_and_the_last_duration_number_or_directory_wins() {
 # tier: slow
 test_only_an_accepted_failure_leaves_the_exit_code_alone() {
   hangs=(--strict --down 3s --kinds 'dead-process,hung-process' -- client 10.0.0.1)
-  ends 0 playdead drill 10.0.0.1:7000 --accept Hung-Process --accept dead-process --out unused --out record "${hangs[@]}"
-  says 'FAILED (accepted)' 'drill: passed' '1 known failure accepted' 'now passing: dead-process ['
+  ends 0 playdead drill 10.0.0.1:7000 --accept Hung-Process --accept dead-process,slow --out unused --out record \
+    "${hangs[@]}"
+  says 'FAILED (accepted)' 'drill: passed' '1 known failure accepted' 'now passing: dead-process [' 'no effect on slow'
   [ ! -e unused ]
   grep -q 'failures="0" errors="0"' record/junit.xml
   grep -q '<skipped message="FAILED (accepted); .*--notice-within' record/junit.xml

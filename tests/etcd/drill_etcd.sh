@@ -206,7 +206,7 @@ test_bad_options_get_one_line() {
   refuses 'is empty' --etcd --setup '' -- true
   for option in --setup --always --when-alone; do refuses "$option" db:1 "$option" false -- true; done
   refuses 'needs a COMMAND' --etcd=etcd://10.0.0.1:2379 --scope pid:1 --request true --kinds start-alone
-  refuses 'must not exceed --down' --etcd --max-gap 30s --down 20s -- true
+  refuses '--max-gap and --notice-within must not exceed --down' --etcd --max-gap 30s --down 20s -- true
   ends 0 playdead drill --etcd --dry-run -- true
   says flap-host all-silent
   has_no_lab

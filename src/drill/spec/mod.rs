@@ -167,15 +167,12 @@ impl Drill {
 
     /// Validates the options without resolving any names.
     pub(crate) fn check(&self, cluster: &Cluster) -> Result<(), String> {
-        if self.limits.notice.is_some_and(|limit| limit > self.down) {
-            return Err("--notice-within must not exceed --down, or a client that hangs would pass; \
-                        increase --down"
-                .into());
-        }
-        if self.limits.gap.is_some_and(|limit| limit > self.down) {
-            return Err("--max-gap must not exceed --down, or a client that never fails over would pass; \
-                        increase --down"
-                .into());
+        // With `--etcd`, each of these is the default of the other, so the user may have given either.
+        let mut too_long = vec![("--max-gap", self.limits.gap), ("--notice-within", self.limits.notice)];
+        too_long.retain(|(_, limit)| *limit > Some(self.down));
+        if !too_long.is_empty() {
+            let options = joined(too_long.iter().map(|(option, _)| option), " and ");
+            return Err(format!("{options} must not exceed --down, or a stuck client would pass; increase --down"));
         }
         if self.is_inside && self.selectors.len() != 1 {
             return Err(Inside::NEEDS_ONE_TARGET.into());

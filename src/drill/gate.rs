@@ -3,7 +3,7 @@
 //! The judges give the same result for the same evidence. What `--kinds`, `--strict` and `--accept` make of that result
 //! is decided here.
 
-use crate::record::outcome::Outcome;
+use crate::record::outcome::{Note, Outcome};
 use crate::record::{RoundReport, RoundResult};
 
 #[derive(Debug, Clone, Default)]
@@ -25,6 +25,9 @@ impl Gate {
             let mut parts = std::mem::take(&mut report.reasons);
             parts.extend(report.hint);
             return RoundReport { result: RoundResult::Skipped, hint: Some(parts.join("; ")), ..report };
+        }
+        if self.is_strict && !self.allows_offline && has_passed_with_long_lease(&report) {
+            report = report.with_outcome(Outcome::LongLease);
         }
         report.accepted = self.accepts(&report);
         report
@@ -56,6 +59,11 @@ impl Gate {
         let cause = report.etcd.as_ref().and_then(|etcd| etcd.caused_by).unwrap_or(report.kind);
         report.is_due_to_client && cause == report.kind && self.accepted.contains(&report.kind)
     }
+}
+
+fn has_passed_with_long_lease(report: &RoundReport) -> bool {
+    let mut notes = report.etcd.iter().flat_map(|etcd| &etcd.notes);
+    report.result == RoundResult::Passed && notes.any(|note| matches!(note, Note::LongLeases(_)))
 }
 
 #[cfg(test)]
@@ -92,6 +100,25 @@ mod tests {
                 let expected = if is_skipped { RoundResult::Skipped } else { RoundResult::Untested };
                 assert_eq!((report.result, report.reasons.is_empty()), (expected, is_skipped), "{outcome:?} {gate:?}");
             }
+        }
+    }
+
+    #[test]
+    fn strict_does_not_pass_an_outage_that_a_lease_has_survived() {
+        let sound = round("long-outage", &Outcome::Recovered(Duration::ZERO));
+        let mut with_lease = sound.clone();
+        with_lease.etcd.as_mut().unwrap().notes.push(Note::LongLeases(Vec::new()));
+
+        let strict = Gate { is_strict: true, ..Gate::default() };
+        assert_eq!(strict.apply(sound).result, RoundResult::Passed);
+        for (gate, result, fails_drill) in [
+            (strict.clone(), RoundResult::Untested, true),
+            (Gate { accepted: vec!["long-outage"], ..strict.clone() }, RoundResult::Untested, false),
+            (Gate { allows_offline: true, ..strict }, RoundResult::Passed, false),
+            (Gate { has_kinds: true, ..Gate::default() }, RoundResult::Passed, false),
+        ] {
+            let report = gate.apply(with_lease.clone());
+            assert_eq!((report.result, report.fails_drill()), (result, fails_drill), "{gate:?}");
         }
     }
 

@@ -27,13 +27,20 @@ test_strict_does_not_skip_a_service_that_starts_only_once() {
 # tier: slow
 test_a_sound_election_is_skipped_in_every_view_even_under_strict() {
   drill 0 "${brief[@]}" --strict --kinds long-outage,start-alone --request 'curl -s 127.0.0.1:8000/lock | grep .' \
-    --out record -- ./variants.py Elects --ttl 5
+    --setup 'etcdctl get lock' --out record -- ./variants.py Elects --ttl 5
   holds '[.rounds[1:][] | select(.result == "skipped" and .code == "catch-up-unproven")] | length == 2'
   [ "$(grep -c '<skipped message="skipped: ' record/junit.xml)" = 2 ]
   grep -q '^long-outage .* skipped: ' record/summary.md
   grep -q '^long-outage: skipped: ' record/timeline.svg
   # The fault of a start round precedes all of its requests.
   grep -q '<title>start-alone' record/timeline.svg
+}
+
+# tier: slow
+test_a_service_is_not_the_only_writer_if_setup_has_written_a_key() {
+  drill 3 "${brief[@]}" --strict --kinds long-outage --request 'curl -s 127.0.0.1:8000/lock | grep .' \
+    --setup 'etcdctl put peer up' -- ./variants.py Elects --ttl 5
+  holds '.rounds[1] | .result == "untested" and .code == "catch-up-unproven"'
 }
 
 # tier: slow

@@ -82,6 +82,8 @@ pub(crate) enum Outcome {
     WatchesOwnKeys,
     /// After its start, the service has shown only the values that were written later.
     MissedFirstWrite,
+    /// The service has passed `long-outage` without having to register again. Only the gate gives this outcome.
+    LongLease,
     KeysMissing(Shortage),
     /// For how long a connect to the failed member has waited.
     EndlessConnect(Duration),
@@ -252,6 +254,7 @@ impl Outcome {
                 | Self::WatchCancelled
                 | Self::CatchUpUnproven
                 | Self::MissedFirstWrite
+                | Self::LongLease
                 | Self::KeysMissing(_)
                 | Self::EndlessConnect(_)
                 | Self::StartsOnlyOnce(_)
@@ -298,6 +301,7 @@ impl Outcome {
             Self::EtcdUnused { .. } => (Untested, "etcd-unused"),
             Self::ServiceDown { .. } => (Untested, "service-down"),
             Self::BrokenAfterRestart(_) => (Untested, "broken-after-restart"),
+            Self::LongLease => (Untested, "long-lease"),
             Self::StartsOnlyOnce(_) => (Untested, "starts-only-once"),
             Self::CatchUpUnproven | Self::MissedFirstWrite => (Untested, "catch-up-unproven"),
             Self::NotRun => (Untested, "not-run"),

@@ -110,6 +110,9 @@ impl Outcome {
                      service shows the new value; if the service only holds a lock, use one that writes nothing and \
                      fails without the lock",
                 ),
+            Self::LongLease => summary("a lease did not end")
+                .reason("the service recovered, but did not have to register again")
+                .hint("give the service a TTL of at most 60s in this test, or use a --down above the TTL"),
             Self::MissedFirstWrite => summary("may have missed changes")
                 .reason("the service did not show a value that the request wrote while it started")
                 .hint("retry the first read until it succeeds; if the start script writes that key, move it to --setup"),

@@ -22,8 +22,11 @@ impl Recording {
         self.complication.is_some() && self.demand == Demand::Recovery && !self.effect.is_real()
     }
 
-    /// Whether the requests need etcd, but do not write to it themselves.
+    /// Whether the requests need etcd, but neither they nor any other program write to it.
     pub(in crate::drill) fn may_be_only_writer(&self) -> bool {
+        if self.before.is_shared || self.before.has_setup_keys {
+            return false;
+        }
         let healed = self.fault.ended();
         let has_kept_working = self.seen.trace.successes().any(|at| at < healed && at + self.pace.stall() > healed);
         self.seen.lacks_write && !has_kept_working

@@ -116,6 +116,7 @@ fn a_round_does_not_pass_unless_the_requests_show_that_the_service_has_caught_up
         let reads = |events| with(writes(events), |etcd| etcd.seen.lacks_write = true);
         let grace = Grace { from: ms(11_000), until: Some(ms(15_000)), ..Grace::default() };
         let missed = "missed changes";
+        let watches_again = with_counters(reads(0..END), |at, member| member.started = (at > 12_000).into());
         let opens_watch_at = |time| {
             let case = with(reads(0..0), |etcd| {
                 etcd.before.counts.watches = 0;
@@ -130,7 +131,14 @@ fn a_round_does_not_pass_unless_the_requests_show_that_the_service_has_caught_up
             ("writes after the heal", writes(0..END).operation(12_010, Some(12_100)), Untested, missed),
             ("waits, but writes nothing", reads(0..0).operation(9000, Some(12_100)), Untested, missed),
             ("the service writes its own keys", reads(0..END), Skipped, "own keys"),
-            ("the same with a health page", reads(0..END).lines(2000..12_000), Untested, missed),
+            (
+                "--setup has written too",
+                with(reads(0..END), |etcd| etcd.before.has_setup_keys = true),
+                Untested,
+                missed,
+            ),
+            ("so may other clients", with(watches_again, |etcd| etcd.before.is_shared = true), Untested, missed),
+            ("own keys and a health page", reads(0..END).lines(2000..12_000), Untested, missed),
             ("no watch", opens_watch_at(END), Passed, "recovered"),
             ("a watch between two readings", opens_watch_at(1200), Untested, missed),
             ("a watch after the last reading", opens_watch_at(1900), Untested, missed),

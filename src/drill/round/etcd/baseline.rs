@@ -20,6 +20,8 @@ use crate::record::{EtcdRound, RoundReport};
 
 /// For how long the round without a fault observes the working service.
 pub(super) const BASELINE: Duration = Duration::from_secs(5);
+/// The revision of a cluster in which no key has been written.
+const EMPTY_REVISION: i64 = 1;
 
 pub(super) fn start_client(round: &Round, context: &RoundContext, shared: &Shared, etcd: &Etcd) -> Result<Client> {
     let drill = round.drill;
@@ -96,6 +98,7 @@ impl State<'_> {
         execution.client.set_up(command, drill.limits.timeout, execution.context.cancel)?;
         if let Ok(history) = History::of(self.etcd) {
             self.setup_leases = history.leases()?.into_iter().map(|lease| lease.id).collect();
+            self.has_setup_keys = history.revision()? > EMPTY_REVISION;
         }
         Ok(())
     }

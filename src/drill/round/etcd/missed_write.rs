@@ -63,7 +63,7 @@ impl Turn<'_, '_> {
     /// never changes. Revoking its lease causes an event on that watch, and none on a watch of other keys.
     pub(super) fn revoke_leases_and_count_events(&mut self, round: &mut Recording) -> Result<(), Stop> {
         let leased_keys = round.before.counts.keys.unwrap_or_default();
-        if !self.state.etcd.is_private() || leased_keys == 0 || !round.may_be_only_writer() {
+        if leased_keys == 0 || !round.may_be_only_writer() {
             return Ok(());
         }
         if round.judge().etcd.is_none_or(|etcd| etcd.outcome != Outcome::CatchUpUnproven) {

@@ -58,6 +58,7 @@ struct State<'a> {
     counts: Option<Counts>,
     /// The leases of `--setup`, which do not belong to the service.
     setup_leases: Vec<LeaseId>,
+    has_setup_keys: bool,
     /// The leases at the start of `long-outage`. A later one belongs to a request or a check.
     leases_at_outage: Vec<GrantedLease>,
     /// Measured before the first start round.
@@ -140,6 +141,7 @@ impl<'a> EtcdRounds<'a> {
             usual_resources: None,
             counts: None,
             setup_leases: Vec::new(),
+            has_setup_keys: false,
             leases_at_outage: Vec::new(),
             usual_start: None,
             usage: Usage::new(),

@@ -208,6 +208,7 @@ impl Turn<'_, '_> {
             avoided: self.state.left.keys().filter(|member| unused.contains(member)).cloned().collect(),
             counts,
             working_since,
+            has_setup_keys: self.state.has_setup_keys,
             is_shared: !etcd.is_private(),
             foreign_watches: self.state.owners.total_foreign(),
             has_watch_on_victim: affected.iter().any(|member| with_watch.contains(member)),

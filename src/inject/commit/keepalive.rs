@@ -18,6 +18,8 @@ use crate::nft::encode::Builder;
 use crate::nft::{Family, GATE_SET, HOLD_LEASE, renewed};
 
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);
+/// The kernel starts a lease before its commit returns, and counts in jiffies. So a lease can expire this much earlier.
+const EXPIRY_MARGIN: Duration = Duration::from_millis(200);
 
 /// Keeps one namespace's part of a held fault active until this is dropped.
 pub(in crate::inject) struct Keepalive {
@@ -43,7 +45,7 @@ impl Lease {
     }
 
     fn is_overdue(&self) -> bool {
-        self.renewed.is_some_and(|renewed| renewed.elapsed() > HOLD_LEASE)
+        self.renewed.is_some_and(|renewed| renewed.elapsed() + EXPIRY_MARGIN > HOLD_LEASE)
     }
 
     /// Records if another process has emptied a gate. Call this before any change of the gates, which would hide it.

@@ -163,7 +163,7 @@ pub(crate) struct DrillArgs {
     ///
     /// For power-cycle, this omits the hung-process fault that comes first. Roles show their current nodes. With
     /// --etcd, only the rounds are listed.
-    #[arg(long)]
+    #[arg(long, hide_short_help = true)]
     pub(crate) dry_run: bool,
     /// Test a service against the loss of etcd, in a private lab or at URL.
     ///

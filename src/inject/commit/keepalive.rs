@@ -45,23 +45,23 @@ impl Lease {
     }
 
     fn is_overdue(&self) -> bool {
-        self.renewed.is_some_and(|renewed| renewed.elapsed() + EXPIRY_MARGIN > HOLD_LEASE)
+        self.renewed.is_some_and(|renewed| renewed.elapsed() > HOLD_LEASE)
     }
 
-    /// Records if another process has emptied a gate. Call this before any change of the gates, which would hide it.
+    /// Records if a gate has expired or been emptied. Call this before any change of the gates, which would hide it.
     ///
     /// Returns the families of the tables to renew: none if the fault is inactive or gone, which its holder reports.
     fn inspect(&mut self) -> Result<Vec<Family>> {
-        if self.renewed.is_none() {
-            return Ok(Vec::new());
-        }
+        let Some(renewed) = self.renewed else { return Ok(Vec::new()) };
         let found = Tables::named(&self.nft, &self.name)?.outline();
         // Another fault may take over the name at any time.
         let own = found.into_iter().find(|fault| fault.since() == Some(&self.since));
         let families = own.map(|fault| fault.families).unwrap_or_default();
         for family in &families {
             let is_empty = elements(&self.nft, *family, &self.name.table(), GATE_SET)?.is_empty();
-            self.was_cut_short |= is_empty && !self.is_overdue();
+            let may_have_expired = renewed.elapsed() + EXPIRY_MARGIN > HOLD_LEASE;
+            self.has_lapsed |= is_empty && may_have_expired;
+            self.was_cut_short |= is_empty && !may_have_expired;
         }
         Ok(families)
     }

@@ -68,11 +68,6 @@ fn dispatch_with_strict_variable(cli: Cli) -> Result<ExitCode> {
         Err(mistake) => return Err(mistake.into()),
     };
 
-    // SAFETY: no other thread has started yet.
-    #[expect(unsafe_code, reason = "a root or remote session that inherits the value would refuse to start")]
-    unsafe {
-        std::env::remove_var(strict::VARIABLE);
-    }
     // Only a cleanup that has failed outranks the usage error, so no verdict is needed.
     if let Err(error) = dispatch(Cli { strict: false, ..cli }) {
         out::error(&mistake.to_string());

@@ -18,6 +18,7 @@ use crate::error::{Missing, Usage, is_of};
 use crate::id::ProcessId;
 use crate::linux::process::child::{kill_group, poll_until, spawn_for_life, wait};
 use crate::linux::thread::{lock, start};
+use crate::strict;
 
 /// Time limit for a reply that needs no work.
 pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,7 +56,7 @@ impl Client {
         mut command: Command,
         explain_exit: impl Fn(ExitStatus, &str) -> Error + Send + 'static,
     ) -> Result<Self> {
-        let program = piped(&mut command).get_program().to_string_lossy().into_owned();
+        let program = prepare(&mut command).get_program().to_string_lossy().into_owned();
         let child = spawn_for_life(command).with_context(|| format!("cannot run {program}"))?;
         Self::new(child, None, Box::new(explain_exit))
     }
@@ -63,7 +64,7 @@ impl Client {
     /// Starts the root session of this host. This process runs the container engines for it and prints its stderr.
     pub(super) fn start_root(mut sudo: Command, on_notice: impl Fn(Notice) + Send + 'static) -> Result<Self> {
         // If any stream were the terminal, sudo could change its modes while COMMAND uses it.
-        let child = piped(&mut sudo).spawn().context("cannot run sudo")?;
+        let child = prepare(&mut sudo).spawn().context("cannot run sudo")?;
         let explain_exit =
             |_, _: &str| anyhow!("`sudo playdead session` exited unexpectedly; its held faults have ended");
         Self::new(child, Some(Box::new(on_notice)), Box::new(explain_exit))
@@ -191,7 +192,11 @@ impl Drop for Client {
     }
 }
 
-fn piped(command: &mut Command) -> &mut Command {
+fn prepare(command: &mut Command) -> &mut Command {
+    // `heal` goes on despite a mistyped value, but a session that inherited it would refuse to start.
+    if strict::read_variable().is_err() {
+        command.env_remove(strict::VARIABLE);
+    }
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped())
 }
 

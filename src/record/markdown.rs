@@ -26,10 +26,18 @@ pub(super) fn inline(text: &str) -> String {
     if text.split(' ').all(is_plain) { text } else { code(&text) }
 }
 
-/// A fenced block of code or text, which keeps its lines.
-pub(super) fn code_block(language: &str, text: &str) -> String {
-    let fence = "`".repeat(longest_backtick_run(text).max(2) + 1);
-    format!("{fence}{language}\n{text}\n{fence}")
+/// A fenced block of shell code, which keeps its lines.
+pub(super) fn code_block(text: &str) -> String {
+    format!("{fence}sh\n{text}\n{fence}", fence = fence_for(text))
+}
+
+/// The same for plain text.
+pub(super) fn text_block(text: &str) -> String {
+    format!("{fence}text\n{text}\n{fence}", fence = fence_for(text))
+}
+
+fn fence_for(text: &str) -> String {
+    "`".repeat(longest_backtick_run(text).max(2) + 1)
 }
 
 fn longest_backtick_run(text: &str) -> usize {

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::fmt::Write;
 
 use super::event::{Event, MemberState};
-use super::markdown::{cell, code_block, inline, paragraph};
+use super::markdown::{cell, code_block, inline, paragraph, text_block};
 use super::story::{DrillReport, Step, Story};
 
 /// Summarizes the run: its steps, failures and main timings.
@@ -19,7 +19,7 @@ pub(super) fn summary(story: &Story) -> String {
     }
     let _ = writeln!(text, "Seed {}, {:.1} s.", story.seed, story.end / 1e3);
     if let Some(command) = story.replay {
-        let _ = writeln!(text, "\nTo replay this storm:\n\n{}", code_block("sh", command));
+        let _ = writeln!(text, "\nTo replay this storm:\n\n{}", code_block(command));
     }
     // The notes of steps are in their rows.
     for stamped in story.events.iter().filter(|stamped| stamped.step.is_none()) {
@@ -61,7 +61,7 @@ fn drill_summary(story: &Story, report: &DrillReport) -> String {
     }
 
     if !report.body.is_empty() {
-        let _ = writeln!(text, "\n{}", code_block("text", report.body.trim_end()));
+        let _ = writeln!(text, "\n{}", text_block(report.body.trim_end()));
     }
     let _ = writeln!(text, "\n{} It took {:.1} s.", paragraph(story.about), story.end / 1e3);
 

@@ -204,7 +204,7 @@ impl Turn<'_, '_> {
     fn run(mut self) -> Result<RoundReport> {
         let report = RoundReport { kind: self.plan.name, ..self.run_and_record()? };
         // The service may have failed because the cluster broke, and there may be no later round to notice that.
-        if self.execution.drill.gate.waives(&report) && self.wait_for_steady_cluster()?.is_none() {
+        if self.execution.drill.gate.waives(&report) && self.wait_for_steady_cluster_after(Instant::now())?.is_none() {
             return Ok(report.with_outcome(Outcome::Unhealthy(self.state.health.summary())));
         }
         Ok(report)

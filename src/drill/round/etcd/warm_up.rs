@@ -1,7 +1,7 @@
 //! Waits for a steady cluster and a working service, and finds how the service uses the members.
 
 use std::cmp::Reverse;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
@@ -39,11 +39,16 @@ impl Turn<'_, '_> {
 
     /// Returns the leader, or `None` after `--timeout`.
     pub(super) fn wait_for_steady_cluster(&mut self) -> Result<Option<String>> {
-        let State { health, disturbed, .. } = *self.state;
+        self.wait_for_steady_cluster_after(self.state.disturbed)
+    }
+
+    /// The same, from the health checks that begin after `since`.
+    pub(super) fn wait_for_steady_cluster_after(&mut self, since: Instant) -> Result<Option<String>> {
+        let health = self.state.health;
         let deadline = self.execution.client.now() + self.execution.drill.limits.timeout;
         let mut leader = None;
         self.execution.wait(|_, now| {
-            leader = health.steady_leader(disturbed);
+            leader = health.steady_leader(since);
             leader.is_some() || now > deadline
         })?;
         Ok(leader)

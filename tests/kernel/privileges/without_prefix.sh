@@ -63,7 +63,7 @@ pd dead-host 10.0.0.2 --netns n1; is_active
 pd partition n1 n2 --nodes nodes.toml --for 1h; pd status --nodes nodes.toml; pd heal --nodes nodes.toml; has_no_rules
 pd slow 10.0.0.2 --netns n1 --delay 5ms --for 100ms; has_no_rules
 pd dead-host 10.0.0.2 --netns n1 --up 50ms --down 50ms --cycles 2; has_no_rules
-pd dead-host 10.0.0.2 --netns n1 --for 1h --at "$(date -ud '+1 sec' +%FT%T.%NZ)"; is_active
+pd dead-host 10.0.0.2 --netns n1 --for 1h --at "$(date -ud '+3 sec' +%FT%T.%NZ)"; is_active
 pd dead-host 10.0.0.2 --netns n1 --dry-run; has_no_rules
 leased; pd status; pd status --netns n1
 leased; pd heal f --netns n1; has_no_rules

@@ -23,6 +23,11 @@ fn the_log_ends_with_the_failures_after_an_interrupt() {
 }
 
 #[testkit::slow_test]
+fn only_two_slow_tests_start_until_the_machine_has_spare_cpu_time() {
+    check("waits_for_cpu");
+}
+
+#[testkit::slow_test]
 fn a_failed_lint_ends_ci() {
     check("stops_after_a_failed_lint");
 }

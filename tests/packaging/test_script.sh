@@ -17,6 +17,11 @@ echo 'fn main() {}' >src/main.rs
 touch src/lib.rs tests/{compat,etcd,fidelity,services,timing}/main.rs
 cargo generate-lockfile --offline
 
+# set_runnable N: makes the machine seem to have that many runnable threads.
+set_runnable() { printf '0 0 0 %6d/999999 1\n' "$1" 1<>/run/loadavg; }
+set_runnable 1
+mount --bind /run/loadavg /proc/loadavg
+
 # add_test BINARY MODULE::NAME COMMAND: the test runs the shell command, and adds its name to /run/started.
 add_test() {
   cat >>"tests/$1/main.rs" <<END
@@ -98,6 +103,41 @@ reports_failures_after_an_interrupt() {
     not pgrep 'sleep|nextest'
     prints_nothing find "$TMPDIR" -name 'tmp.*' -prune
   done
+}
+
+waits_for_cpu() {
+  local name run
+  for name in a b c d; do add_test etcd $name::quick 'until [ -e /run/done ]; do sleep 0.1; done'; done
+  for name in e f g h; do add_test etcd $name::slow_tier 'until [ -e /run/done ]; do sleep 0.1; done'; done
+  has_started() { [ "$(wc -l </run/started)" = "$1" ]; }
+  is_waiting() { [ "$(pgrep -cf '^flock ')" = 1 ]; }
+  sed -i 's/^MAX_WAIT_SECONDS=.*/MAX_WAIT_SECONDS=999/' scripts/testing/wait-for-cpu
+  set_runnable 99999
+
+  : >/run/started
+  scripts/test etcd quick >log 2>&1 &
+  run=$!
+  DEADLINE=300 eventually has_started 4
+  touch /run/done
+  wait $run
+
+  rm /run/done
+  : >/run/started
+  scripts/test --slow etcd >log 2>&1 &
+  run=$!
+  eventually has_started 2
+  eventually is_waiting
+  sleep 2
+  has_started 2
+  set_runnable 1
+  eventually has_started 4
+  touch /run/done
+  wait $run
+
+  # On a machine that stays busy, the wait ends too.
+  set_runnable 99999
+  sed -i 's/^MAX_WAIT_SECONDS=.*/MAX_WAIT_SECONDS=1/' scripts/testing/wait-for-cpu
+  NEXTEST_TEST_GLOBAL_SLOT=2 timeout "$DEADLINE" scripts/testing/wait-for-cpu
 }
 
 stops_after_a_failed_lint() {

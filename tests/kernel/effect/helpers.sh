@@ -20,17 +20,17 @@ member() {
 hears() {
   local way
   : >"$1.heard"
-  for way in "${@:3}"; do eventually grep -qx "$2 $way" "$1.heard"; done
+  for way in "${@:3}"; do eventually grep -q "^$2 $way " "$1.heard"; done
 }
 
-# hears_nothing RECEIVER SENDER: the sender tries about 20 times meanwhile.
+# hears_nothing RECEIVER SENDER: the sender tries about 30 times meanwhile.
 hears_nothing() {
-  # The receiver may not yet have read what had arrived before the fault.
-  sleep 0.5
-  : >"$1.heard"
-  sleep 1
+  local since=${EPOCHREALTIME/,/.} heard
+  sleep 1.5
   kill -0 "${pids[$2]}"
-  if grep -q "^$2 " "$1.heard"; then fail "${held:-}: $1 hears $(grep "^$2 " "$1.heard" | sort -u)"; fi
+  # The receiver may still be reading what had arrived before the fault.
+  heard=$(awk -v sender="$2" -v since="$since" '$1 == sender && $3 + 0 > since + 0 { print $1, $2 }' "$1.heard" | sort -u)
+  [ -z "$heard" ] || fail "${held:-}: $1 hears $heard"
 }
 
 cgroup_of() { sed -n 's/^0:://p' "/proc/${pids[$1]}/cgroup"; }

@@ -1,7 +1,8 @@
 """member.py NAME HOST:PORT [TARGET...]: a cluster member that keeps talking to its targets.
 
-It appends what it receives to NAME.heard, as lines of `SENDER WAY`. WAY is `stream` for a long connection, `reply` for
-its other direction, `dial` for short connections and `udp` for datagrams. SIGUSR1 makes it listen on the next port too.
+It appends what it receives to NAME.heard, as lines of `SENDER WAY TIME`. WAY is `stream` for a long connection, `reply`
+for its other direction, `dial` for short connections and `udp` for datagrams. TIME is when the line was sent, in Unix
+seconds. SIGUSR1 makes it listen on the next port too.
 """
 
 import contextlib
@@ -28,6 +29,10 @@ def start(function, *arguments):
     threading.Thread(target=function, args=arguments, daemon=True).start()
 
 
+def message(way):
+    return f"{NAME} {way} {time.time()}\n".encode()
+
+
 def record(data):
     with open(f"{NAME}.heard", "ab") as heard:
         heard.write(data)
@@ -43,7 +48,7 @@ def keep_sending(connection, way):
     with connection, contextlib.suppress(OSError):
         start(read_all, connection)
         while True:
-            connection.sendall(f"{NAME} {way}\n".encode())
+            connection.sendall(message(way))
             time.sleep(INTERVAL)
 
 
@@ -65,7 +70,7 @@ def stream(address):
 def dial(address):
     while True:
         with contextlib.suppress(OSError), socket.create_connection(address, 0.2) as connection:
-            connection.sendall(f"{NAME} dial\n".encode())
+            connection.sendall(message("dial"))
         time.sleep(INTERVAL)
 
 
@@ -76,9 +81,9 @@ def send_datagrams(address):
     type_of_service = [(socket.IPPROTO_IP, socket.IP_TOS, b"\0")]
     while True:
         with contextlib.suppress(OSError):
-            sender.send(f"{NAME} udp\n".encode())
+            sender.send(message("udp"))
         with contextlib.suppress(OSError):
-            sender.sendmsg([f"{NAME} udp\n".encode()], type_of_service)
+            sender.sendmsg([message("udp")], type_of_service)
         time.sleep(INTERVAL)
 
 

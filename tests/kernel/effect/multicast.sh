@@ -29,8 +29,8 @@ announce() {
         for receiver in v4, v6:
             threading.Thread(target=record, args=[receiver]).start()
         while True:
-            v4.sendto(f"{name} v4\n".encode(), ("239.0.0.7", 7004))
-            v6.sendto(f"{name} v6\n".encode(), ("ff05::7", 7006))
+            v4.sendto(f"{name} v4 {time.time()}\n".encode(), ("239.0.0.7", 7004))
+            v6.sendto(f"{name} v6 {time.time()}\n".encode(), ("ff05::7", 7006))
             time.sleep(0.05)' "n$1"
   pids[n$1]=$(cat "/run/n$1.pid")
 }

@@ -246,7 +246,7 @@ sys.exit("a reply has passed" if select.select([datagram], [], [], 0)[0] else 0)
     playdead $kind 10.0.0.1:7000 --scope pid:$client --replace
   done
   for kind in hung-process dead-host; do
-    playdead $kind 10.0.0.1:7000 --scope pid:$client --replace --at "$(date -ud '+1 second' +%FT%T.%NZ)"
+    playdead $kind 10.0.0.1:7000 --scope pid:$client --replace --at "$(date -ud '+3 seconds' +%FT%T.%NZ)"
   done
   touch replaced
   wait $client

@@ -90,7 +90,7 @@ test_a_busy_client_that_gives_up_counts_for_a_scheduled_fault() {
   client_and_server
   for host in 10.0.0.2 fd00::2; do
     tell client "thread = in_background(query_until_error, c := connect('$host')); c.settimeout(0.5)"
-    hold dead-host $host --netns n1 --at "$(date -ud '+1 second' +%FT%T.%NZ)"
+    hold dead-host $host --netns n1 --at "$(date -ud '+3 seconds' +%FT%T.%NZ)"
     tell client 'thread.join()'
     release
   done

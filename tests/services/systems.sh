@@ -22,7 +22,8 @@ test_consul_servers_vote_and_a_client_agent_does_not() {
   says "n4 (non-voter)" "reaches 2 of 2"
 
   # The background checks of a scenario ask only for the leader.
-  ip netns exec n1 tcpdump -Aqlni lo --immediate-mode port 8500 >requests 2>tcpdump.log &
+  # With the default snapshot length, the buffer of tcpdump holds only 16 packets.
+  ip netns exec n1 tcpdump -Aqlni lo --immediate-mode -s 1024 port 8500 >requests 2>tcpdump.log &
   eventually grep -q listening tcpdump.log
   {
     echo 'steps = [{ sleep = "1ms" }]'

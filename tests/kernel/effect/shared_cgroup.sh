@@ -333,7 +333,7 @@ test_with_selects_a_loopback_node_that_connects_from_its_own_address() {
         listener = socket.create_server(("127.0.0.3", 7030))
         connection = socket.create_connection(("127.0.0.2", 7010), source_address=("127.0.0.3", 0))
         while True:
-            connection.sendall(b"c stream\n")
+            connection.sendall(f"c stream {time.time()}\n".encode())
             time.sleep(0.05)' &
   pids[c]=$!
   hears a c stream

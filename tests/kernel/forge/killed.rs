@@ -113,7 +113,7 @@ fn play_dead(net: &Net, client: &TcpStream, death: Death) {
         net.silence_at_peer();
         &net.peer
     };
-    end(ns, &[Ending { peer, client, how, translated: None }], DEADLINE);
+    end(ns, &[Ending { peer, client, how, translated: None, is_outgoing: false }], DEADLINE);
 }
 
 /// The first FIN or RST from the peer.

@@ -26,7 +26,13 @@ fn at(peer: &str) -> SocketAddr {
 }
 
 fn ending(client: &TcpStream, how: How) -> Ending {
-    Ending { peer: client.peer_addr().unwrap(), client: client.local_addr().unwrap(), how, translated: None }
+    Ending {
+        peer: client.peer_addr().unwrap(),
+        client: client.local_addr().unwrap(),
+        how,
+        translated: None,
+        is_outgoing: false,
+    }
 }
 
 /// Ends them from within `ns`, whose own sockets tell the windows.
@@ -246,7 +252,13 @@ fn a_thousand_connections_end_in_one_go() {
 fn a_reset_that_reflects_the_mark_of_the_probe_is_captured() {
     let net = Net::wire();
     sysctl::set(&net.client, &[("ipv4/fwmark_reflect", "1")]).unwrap();
-    let gone = Ending { peer: at(PEERS[0]), client: "10.77.0.1:9".parse().unwrap(), how: How::Fin, translated: None };
+    let gone = Ending {
+        peer: at(PEERS[0]),
+        client: "10.77.0.1:9".parse().unwrap(),
+        how: How::Fin,
+        translated: None,
+        is_outgoing: false,
+    };
     net.deafen_peer();
     assert_eq!(end(&net.client, &[gone], DEADLINE)[0].1, CloseResult::AlreadyGone);
 }
@@ -256,8 +268,13 @@ fn a_connection_that_is_gone_or_was_ended_before_is_told_from_one_that_does_not_
     let net = Net::wire();
     let (half, server) = net.pair(at(PEERS[0]));
     server.shutdown(Shutdown::Write).unwrap();
-    let strange =
-        |client: &str| Ending { peer: at(PEERS[0]), client: client.parse().unwrap(), how: How::Fin, translated: None };
+    let strange = |client: &str| Ending {
+        peer: at(PEERS[0]),
+        client: client.parse().unwrap(),
+        how: How::Fin,
+        translated: None,
+        is_outgoing: false,
+    };
     let endings = [strange("10.77.0.1:9"), ending(&half, How::Fin)];
     let mut outcomes = end(&net.client, &endings, DEADLINE);
     outcomes.extend(end(&net.client, &[strange("10.77.0.99:9")], Duration::from_millis(600)));

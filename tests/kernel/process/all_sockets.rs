@@ -61,6 +61,28 @@ fn connections_that_a_dead_process_opened_end_as_by_kill_9_and_it_opens_no_new_o
     }
 }
 
+/// Once data has flowed, the client delays its ACK of the FIN. A kernel without the socket answers that with an RST.
+#[test]
+fn a_used_connection_that_a_dead_process_opened_is_not_reset_until_the_client_writes() {
+    let end_of = |at: Option<At>, member: SocketAddr| {
+        let segment = Segment::new();
+        let mut server = segment.serve();
+        let mut client = opened_by_peer(&segment, &mut server, member);
+        assert_eq!(server.tell("write"), "Ok(1)");
+        assert_eq!(tcp::read(&mut client), Ok(1));
+        let _alive = at.map(|at| (segment.inject(at, &port_fault(PORT, Fault::dead_process)), server));
+        assert_eq!(tcp::read(&mut client), Ok(0), "{at:?}");
+        thread::sleep(Duration::from_millis(250));
+        assert!(client.peer_addr().is_ok(), "{at:?}: the connection was reset");
+        tcp::write_after_eof(&mut client)
+    };
+    for member in members() {
+        for at in [None, Some(At::Client), Some(At::Switch), Some(At::Peer)] {
+            assert_eq!(end_of(at, member), ErrorKind::BrokenPipe, "{at:?}");
+        }
+    }
+}
+
 #[test]
 fn connections_that_a_process_opened_hang_with_it_and_are_hushed_with_it() {
     let to = SocketAddr::new(members()[0].ip(), 7000);

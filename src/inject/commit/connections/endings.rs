@@ -58,7 +58,7 @@ pub(super) fn select(
 }
 
 fn direct(peer: SocketAddr, client: SocketAddr, how: How) -> Ending {
-    Ending { peer, client, how, translated: None }
+    Ending { peer, client, how, translated: None, is_outgoing: false }
 }
 
 fn at_named_ports(fault: &Fault, mode: CloseMode, connections: &[Socket]) -> Endings {
@@ -96,7 +96,7 @@ fn add_outgoing(
             && !is_known
             && let Some(how) = mode.of_socket(socket)
         {
-            endings.insert((local, remote), direct(local, remote, how));
+            endings.insert((local, remote), Ending { is_outgoing: true, ..direct(local, remote, how) });
         }
     }
 }
@@ -132,8 +132,8 @@ fn tracked_either_way(snapshot: &Snapshot, how: How) -> Result<Vec<Ending>> {
     let mut endings = Vec::new();
     for &TrackedConnection { from, to, server, client } in tracked {
         if (from, to) != (client, server) {
-            endings.push(Ending { peer: server, client: from, how, translated: Some((to, client)) });
-            endings.push(Ending { peer: from, client: server, how, translated: Some((client, to)) });
+            endings.push(Ending { translated: Some((to, client)), ..direct(server, from, how) });
+            endings.push(Ending { translated: Some((client, to)), ..direct(from, server, how) });
         } else if !own.contains(&from.ip()) && !own.contains(&server.ip()) {
             endings.extend([direct(server, from, how), direct(from, server, how)]);
         }

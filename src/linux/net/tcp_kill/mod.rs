@@ -79,6 +79,8 @@ pub struct Ending {
     pub how: How,
     /// Behind NAT: the peer as the client sees it, and the client as the peer sees it.
     pub translated: Option<(SocketAddr, SocketAddr)>,
+    /// Whether the peer's process opened it. No rule then answers the client's segments in place of the peer's kernel.
+    pub is_outgoing: bool,
 }
 
 /// What became of a connection.

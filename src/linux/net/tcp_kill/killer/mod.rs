@@ -14,6 +14,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(20);
 const MAX_PEER_PROBES: u32 = 2;
 /// Minimum wait for a rejection. A client rejects at once, but may delay the ACK of a valid FIN.
 const REJECTION_TIMEOUT: Duration = Duration::from_millis(10);
+/// Linux delays an ACK by up to 200 ms (`TCP_DELACK_MAX`).
+const DELAYED_ACK_TIMEOUT: Duration = Duration::from_millis(250);
 /// A client that ignores this many FINs has already received one.
 const MAX_FINS: u32 = 3;
 
@@ -145,6 +147,12 @@ impl ConnectionKiller {
             Phase::Closing { sent, .. } if self.confirms_close(segment, sent.seq) => {
                 self.state = Phase::Closed { sent };
                 self.due = now;
+                // A dead process's kernel refuses data at once, but the peer's socket is still there and ignores it.
+                if self.ending.is_outgoing && segment.is_plain_ack && !segment.is_empty {
+                    let mut refusal = sent;
+                    refusal.seq = segment.ack;
+                    return Ok(vec![self.forger.close_client(refusal, How::Reset)?]);
+                }
             }
             // The segment may have crossed the FIN or RST, so a confirmation can still follow.
             Phase::Closing { sent, .. } if segment.ack != sent.seq => {
@@ -184,7 +192,10 @@ impl ConnectionKiller {
     fn close(&mut self, next: NextSegment, now: Instant) -> Result<Vec<Packet>> {
         let round_trip = now.saturating_duration_since(self.probed_at);
         self.state = Phase::Closing { sent: next, client_expects: None };
-        self.due = now + REJECTION_TIMEOUT.max(3 * round_trip);
+        // Once the peer's end is reset, its kernel would answer the ACK of the FIN with an RST.
+        let awaits_ack = self.ending.is_outgoing && self.ending.how == How::Fin;
+        let timeout = if awaits_ack { DELAYED_ACK_TIMEOUT } else { REJECTION_TIMEOUT };
+        self.due = now + timeout.max(3 * round_trip);
         Ok(vec![self.forger.close_client(next, self.ending.how)?])
     }
 

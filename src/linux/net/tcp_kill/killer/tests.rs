@@ -5,7 +5,7 @@ use crate::linux::net::tcp_kill::segment::{IpFields, Timestamps};
 fn killer(how: How) -> ConnectionKiller {
     let peer = "10.0.0.1:2379".parse().unwrap();
     let client = "10.0.0.2:40000".parse().unwrap();
-    ConnectionKiller::new(Ending { peer, client, how, translated: None }, Some(63), Instant::now())
+    ConnectionKiller::new(Ending { peer, client, how, translated: None, is_outgoing: false }, Some(63), Instant::now())
 }
 
 /// One whose peer does not reply.
@@ -70,6 +70,25 @@ fn the_peer_reveals_the_numbers_and_the_client_receives_only_the_fin() {
     let [reset] = fire_timer(&mut killer)[..] else { panic!() };
     assert_eq!((reset.to, reset.is_reset, reset.seq), (killer.ending.peer, true, 100), "the peer is reset too");
     assert_eq!(killer.outcome(), CloseResult::Ended);
+}
+
+#[test]
+fn an_outgoing_connection_awaits_the_ack_of_its_fin_and_refuses_data_meanwhile() {
+    for is_empty in [true, false] {
+        let mut killer = killer(How::Fin);
+        killer.ending.is_outgoing = true;
+        let started = Instant::now();
+        fire_timer(&mut killer);
+        let answer = from_peer(&killer, 200, 100);
+        capture(&mut killer, &answer);
+        assert!(killer.due().unwrap() >= started + Duration::from_millis(200));
+
+        let acknowledgment = Segment { is_empty, ..from_client(&killer, 100, 201) };
+        let sent: Vec<_> = capture(&mut killer, &acknowledgment).iter().map(|s| (s.to, s.is_reset, s.seq)).collect();
+        assert_eq!(sent, if is_empty { vec![] } else { vec![(killer.ending.client, true, 201)] });
+        assert!(killer.due().unwrap() <= Instant::now());
+        assert_eq!(fire_timer(&mut killer)[0].to, killer.ending.peer);
+    }
 }
 
 #[test]

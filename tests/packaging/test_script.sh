@@ -115,7 +115,7 @@ waits_for_cpu() {
   set_runnable 99999
 
   : >/run/started
-  scripts/test etcd quick >log 2>&1 &
+  env scripts/test etcd quick >log 2>&1 &
   run=$!
   DEADLINE=300 eventually has_started 4
   touch /run/done
@@ -123,7 +123,7 @@ waits_for_cpu() {
 
   rm /run/done
   : >/run/started
-  scripts/test --slow etcd >log 2>&1 &
+  env scripts/test --slow etcd >log 2>&1 &
   run=$!
   eventually has_started 2
   eventually is_waiting

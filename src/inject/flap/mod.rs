@@ -137,7 +137,7 @@ impl Flapping {
                 let waiter = first_activation.take().filter(|waiter| waiter.send(()).is_ok());
                 for part in self.fault.active_parts() {
                     if edge.down && matches!(part.plan.fault.kind, Kind::DeadProcess(_) | Kind::Rebooted) {
-                        // Closing takes a round trip. The thread is not joined, so that its stack is freed at once.
+                        // Closing waits for replies. The thread is not joined, so that its stack is freed at once.
                         let send = send.clone();
                         let waiter = waiter.clone();
                         let started = start_in(scope, move || {

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{fs, thread};
 
-use playdead::{Fault, Kind, Netns};
+use playdead::{Fault, Flap, Kind, Netns};
 use testkit::cgroup::Service;
 use testkit::cli::program;
 use testkit::counters::matched_by_fault;
@@ -70,7 +70,10 @@ fn a_used_connection_that_a_dead_process_opened_is_not_reset_until_the_client_wr
         let mut client = opened_by_peer(&segment, &mut server, member);
         assert_eq!(server.tell("write"), "Ok(1)");
         assert_eq!(tcp::read(&mut client), Ok(1));
-        let _alive = at.map(|at| (segment.inject(at, &port_fault(PORT, Fault::dead_process)), server));
+        let _fault = at.map(|at| segment.inject(at, &port_fault(PORT, Fault::dead_process)));
+        if at.is_none() {
+            drop(server);
+        }
         assert_eq!(tcp::read(&mut client), Ok(0), "{at:?}");
         thread::sleep(Duration::from_millis(250));
         assert!(client.peer_addr().is_ok(), "{at:?}: the connection was reset");
@@ -81,6 +84,29 @@ fn a_used_connection_that_a_dead_process_opened_is_not_reset_until_the_client_wr
             assert_eq!(end_of(at, member), ErrorKind::BrokenPipe, "{at:?}");
         }
     }
+}
+
+#[test]
+fn a_close_that_outlasts_a_flaps_active_phase_spares_later_connections() {
+    let segment = Segment::new();
+    let mut server = segment.serve();
+    let mut silent = opened_by_peer(&segment, &mut server, SocketAddr::new(members()[0].ip(), 7000));
+    let no_acks = "table inet silent { chain out { type filter hook output priority 0; tcp sport 7000 drop; }; }";
+    segment.inside(At::Client, &["nft", no_acks]);
+
+    let flap = Flap::new().down(Duration::from_millis(100)).up(Duration::from_secs(600));
+    let fault = port_fault(PORT, Fault::dead_process).flap(flap);
+    let (_fault, mut later) = thread::scope(|scope| {
+        let injection = scope.spawn(|| segment.inject(At::Peer, &fault));
+        assert_eq!(tcp::read(&mut silent), Ok(0));
+        let mut later = None;
+        eventually("the active phase ends", || {
+            later = segment.try_connect(targets()[0]).ok();
+            later.is_some()
+        });
+        (injection.join().unwrap(), later.unwrap())
+    });
+    tcp::assert_no_reply(&mut later);
 }
 
 #[test]

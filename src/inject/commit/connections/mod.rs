@@ -20,12 +20,14 @@ use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::localhost::LOOPBACK;
 use crate::inject::netns::processes;
 use crate::inject::read::active::ActiveFault;
+use crate::inject::transaction;
 use crate::linux::net::tcp_kill::{self, CloseResult, Ending, How};
 use crate::linux::net::veth::Hops;
+use crate::linux::netlink::nft::Nft;
 use crate::linux::netlink::sockets::{Ends, Socket, TcpState};
 use crate::linux::snapshot::Snapshot;
 
-/// A kernel replies to a sequence number probe at once, so this only has to cover the round trip on a slow path.
+/// A kernel replies to a sequence number probe at once, so this has to cover only a slow path and a delayed ACK.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection that is accepted during one round is closed in the next.
 const MAX_ROUNDS: usize = 4;
@@ -115,6 +117,10 @@ impl Closer<'_> {
         self.remove_keyed(&mut endings, &connections);
         if endings.is_empty() {
             return Ok(has_reset_any);
+        }
+        // A short lease or flap phase can end during an earlier round.
+        if !is_first && !transaction::is_active(self.plan, &Nft::open(&place.ns)?)? {
+            return Ok(false);
         }
 
         if self.mode.forced.is_none() {

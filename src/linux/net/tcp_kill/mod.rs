@@ -8,6 +8,9 @@
 //! 3. sends the client the FIN or RST that the peer's kernel would send next;
 //! 4. resets the peer's end, unless the client rejects that segment.
 //!
+//! On a connection that the peer's process opened, no rule absorbs the client's ACK of the FIN. There the reset waits for
+//! that ACK, and playdead itself refuses what the client sends with it.
+//!
 //! If the peer does not reply, the client is probed instead. It then receives segments that a real crash does not send.
 //!
 //! The reset discards the peer's unsent data. `unsent` delivers that data only if the rules are on the peer's host, no
@@ -79,14 +82,14 @@ pub struct Ending {
     pub how: How,
     /// Behind NAT: the peer as the client sees it, and the client as the peer sees it.
     pub translated: Option<(SocketAddr, SocketAddr)>,
-    /// Whether the peer's process opened it. No rule then answers the client's segments in place of the peer's kernel.
+    /// Whether it is the peer's only through its process, and not by its port. No rule then answers the client.
     pub is_outgoing: bool,
 }
 
 /// What became of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum CloseResult {
-    /// The client did not reject the FIN or RST, and received no other segment.
+    /// The client did not reject the FIN or RST, and received no probe.
     Ended,
     /// The connection is closed, but the peer did not reply, so the client also received probes.
     EndedByChallenge,

@@ -92,8 +92,8 @@ impl Places {
 
     /// As the kernel has it, by another program than playdead.
     pub(crate) fn listed(&self) -> Listed {
-        let list = |name: &String| timeless(&run_in(&NetNs::named(name).unwrap(), &["nft", "-s", "list", "ruleset"]));
-        self.names.iter().map(list).collect()
+        let list = |name: &String| run_in(&NetNs::named(name).unwrap(), &["nft", "-s", "list", "ruleset"]);
+        self.names.iter().map(|name| without_hits(&timeless(&list(name)))).collect()
     }
 
     /// Waits until the kernel has removed the tables of a killed holder, and checks that `status` agrees.
@@ -185,6 +185,24 @@ impl Drop for Places {
         }
         let _ = fs::remove_file(self.file());
     }
+}
+
+/// Like the counters, the elements of the hit sets depend on the traffic, and not on what a command has committed.
+fn without_hits(listed: &str) -> String {
+    let mut is_in_hit_set = false;
+    let mut is_in_elements = false;
+    let mut kept = Vec::new();
+    for line in listed.lines() {
+        if line.ends_with('{') {
+            is_in_hit_set = line.starts_with("set hit_");
+        }
+        is_in_elements |= is_in_hit_set && line.starts_with("elements = ");
+        if !is_in_elements {
+            kept.push(line);
+        }
+        is_in_elements &= !line.ends_with('}');
+    }
+    kept.join("\n")
 }
 
 /// The faults whose tables stand in a listing.

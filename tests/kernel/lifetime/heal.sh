@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # What `heal` takes away, what it leaves alone, and what it says of it, on a good day and on a bad one.
 
-# Adds a table and deletes it again, thousands of times a second: every answer of more than one message is cut short.
+# Adds a table and deletes it again, twenty times a second. Each change invalidates the dumps that are being read.
 CHANGE='
-import socket, struct
+import socket, struct, time
 kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 12)
 kernel.bind((0, 0))
 def message(kind, flags, body, resource=0):
@@ -15,6 +15,7 @@ print("begins", flush=True)
 while True:
     kernel.send(change(0, 0x400))
     kernel.send(change(2, 0))
+    time.sleep(0.05)
 '
 
 test_it_acts_here_and_names_what_is_active_elsewhere() {
@@ -75,7 +76,10 @@ test_a_holder_that_was_stopped_lets_go_too() {
   wait "$holder"
 }
 
-# Somebody else's tables may be large, and change all the time.
+with_slow_reads() { strace -f -o /dev/null -e trace=recvfrom -e inject=recvfrom:delay_exit=5ms "$PLAYDEAD" "$@"; }
+
+# Somebody else's tables may be large, and change all the time. These chains fill about 200 datagrams, so a slow dump
+# takes over a second and cannot fit between two changes, even on a busy machine.
 # tier: slow
 test_a_namespace_that_cannot_be_read_is_named_and_hides_no_other() {
   ip netns add busy
@@ -84,15 +88,15 @@ test_a_namespace_that_cannot_be_read_is_named_and_hides_no_other() {
   ends 0 playdead --netns plain dead-host 10.0.0.2 --name seen
   {
     echo "table inet other {"
-    for i in $(seq 20000); do echo "chain c$i { }"; done
+    printf 'chain c%0250d { }\n' {1..20000}
     echo "}"
   } | ip netns exec busy nft -f -
-  ip netns exec busy nice -n -20 python3 -c "$CHANGE" >/run/begun &
+  ip netns exec busy python3 -c "$CHANGE" >/run/begun &
   other=$!
   eventually [ -s /run/begun ]
-  ends 1 playdead status
+  ends 1 with_slow_reads status
   says seen "in busy: "
-  ends 1 playdead heal --everywhere --wait 3s
+  ends 1 with_slow_reads heal --everywhere --wait 3s
   says "healed seen" "in busy: "
   kill "$other"
   ends 0 playdead heal --everywhere

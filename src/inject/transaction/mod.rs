@@ -193,7 +193,7 @@ pub(crate) fn own(plan: &FaultPlan, nft: &Nft) -> Result<Option<ActiveFault>> {
     Ok(Tables::named(nft, &plan.fault.name)?.outline().pop().filter(|existing| existing.is(&plan.fault)))
 }
 
-/// Whether the plan's fault is active. Used when the kernel's reply to the commit was lost.
+/// Whether the plan's fault is active.
 pub(crate) fn is_active(plan: &FaultPlan, nft: &Nft) -> Result<bool> {
     Ok(complete(nft, own(plan, nft)?.into_iter().collect())?.iter().any(ActiveFault::is_active))
 }

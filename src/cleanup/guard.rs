@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
+use super::service::ServiceId;
 use super::verb::Verb;
 use crate::cluster::{KubePod, Via};
 use crate::id::ProcessId;
@@ -47,6 +48,8 @@ pub(crate) enum CleanupAction {
     Remove(PathBuf),
     /// Removes a lab with its logs.
     RemoveLab(String),
+    /// Ends the service of a drill, and removes its containers.
+    RemoveService(ServiceId),
     /// Kills a process group.
     End(ProcessId),
     /// Ends processes that step commands have started.
@@ -77,7 +80,7 @@ impl CleanupAction {
             Self::Lab(node, _) | Self::Container { node, .. } | Self::Pod { node, .. } | Self::Run(node, _) => {
                 node.rsplit('/').next()
             }
-            Self::Remove(_) | Self::RemoveLab(_) | Self::End(_) | Self::EndSteps(_) => None,
+            Self::Remove(_) | Self::RemoveLab(_) | Self::RemoveService(_) | Self::End(_) | Self::EndSteps(_) => None,
         }
     }
 

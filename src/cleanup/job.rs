@@ -9,6 +9,7 @@ use nix::sys::signal::{Signal, killpg};
 
 use super::cancel::CancelToken;
 use super::guard::{CleanupAction, Guard, MARKER, Script, StepProcesses};
+use super::timeouts::TERM_GRACE_PERIOD;
 use super::watchdog::Watchdog;
 use crate::cluster::{self};
 use crate::error::shell_code;
@@ -20,8 +21,6 @@ use crate::linux::process::privilege::Privilege;
 
 /// Timeout for a node's commands, such as `kill` and `start`.
 const NODE_COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time between SIGTERM and SIGKILL.
-pub(crate) const TERM_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 impl Script {
     /// Runs the script. Fails unless it exits with 0 within [`NODE_COMMAND_TIMEOUT`].

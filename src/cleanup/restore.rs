@@ -29,6 +29,7 @@ impl CleanupAction {
                 removed => removed.map(|()| None).with_context(|| format!("cannot remove {}", directory.display())),
             },
             Self::RemoveLab(name) => lab::down(name, true).map(|_| None),
+            Self::RemoveService(service) => service.remove().map(|()| None),
             Self::End(group) => {
                 let _ = killpg((*group).into(), Signal::SIGKILL);
                 Ok(None)
@@ -75,7 +76,9 @@ pub(crate) fn guard() -> Vec<Error> {
     }
     // Running commands are ended first, so that they cannot repeat what is being undone.
     pending.reverse();
-    let kills = pending.extract_if(.., |action| matches!(action, CleanupAction::End(_))).collect();
+    let kills = pending
+        .extract_if(.., |action| matches!(action, CleanupAction::End(_) | CleanupAction::RemoveService(_)))
+        .collect();
     let steps: Vec<_> = pending.extract_if(.., |action| matches!(action, CleanupAction::EndSteps(_))).collect();
     let never = CancelToken::new();
     let execute = |actions| execute_all(actions, None, &never).into_iter().filter_map(|(_, result)| result.err());

@@ -5,7 +5,7 @@
 //! that has called `setsid`. Remote nodes are searched only for the marker.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Error, Result, bail};
 use nix::sys::signal::{Signal, kill, killpg};
@@ -14,16 +14,13 @@ use nix::unistd::{Pid, getsid};
 
 use super::cancel::CancelToken;
 use super::guard::{CleanupAction, Guard, MARKER, Script, StepProcesses};
-use super::job::TERM_GRACE_PERIOD;
+use super::timeouts::{KILL_TIMEOUT, TERM_GRACE_PERIOD};
 use crate::error::all_of;
 use crate::id::ProcessId;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::table::ProcessTable;
 use crate::linux::process::{self, Stat};
 use crate::linux::thread::{at_once, lock};
-
-/// Maximum time to wait for an exit after SIGKILL. Freeing much memory or waiting for a disk can take seconds.
-const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Ends the processes that have `$variable` in their environment, with a grace period of `$seconds`.
 const REMOTE_SCRIPT: &str = r#"command -v grep >/dev/null || { echo "grep is not installed" >&2; exit 127; }

@@ -1,7 +1,7 @@
 //! `$PLAYDEAD_WORK`: a temporary directory that the commands of a run share, and that the guard removes.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
+use std::fs::{self, DirBuilder, Permissions};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -12,13 +12,20 @@ use crate::linux::process;
 use crate::linux::process::privilege::Privilege;
 
 const PREFIX: &str = "playdead-run-";
+const OPEN_SUBDIRECTORY: &str = "work";
 
-pub(crate) struct WorkDirectory(PathBuf);
+pub(crate) struct WorkDirectory {
+    path: PathBuf,
+    /// A container may run as any user. So the commands then get a subdirectory that all users can write, but that
+    /// they can reach only through a mount.
+    pub(crate) is_for_containers: bool,
+}
 
 impl WorkDirectory {
     /// The random suffix keeps other users from creating the directory first.
     pub(crate) fn choose() -> Self {
-        Self(std::env::temp_dir().join(format!("{PREFIX}{}-{:08x}", std::process::id(), fastrand::u32(..))))
+        let name = format!("{PREFIX}{}-{:08x}", std::process::id(), fastrand::u32(..));
+        Self { path: std::env::temp_dir().join(name), is_for_containers: false }
     }
 
     /// The directory that `runner` has given to a running command. A command can change its environment, so the
@@ -28,7 +35,7 @@ impl WorkDirectory {
         let environment = String::from_utf8_lossy(&environment);
         let assignment = format!("{}=", Self::VARIABLE);
         let value = environment.split('\0').find_map(|entry| entry.strip_prefix(&assignment))?;
-        let name = Path::new(value).file_name()?.to_str()?;
+        let name = Path::new(value).iter().rfind(|name| *name != OPEN_SUBDIRECTORY)?.to_str()?;
         if !name.starts_with(&format!("{PREFIX}{runner}-")) {
             return None;
         }
@@ -41,23 +48,33 @@ impl WorkDirectory {
 
     /// Creates the directory, accessible only to the user who runs the commands.
     pub(crate) fn create(&self, guard: &Guard, privilege: &Privilege) -> Result<()> {
-        let remove = CleanupAction::Remove(self.0.clone());
+        let remove = CleanupAction::Remove(self.path.clone());
         guard.add(remove.clone())?;
-        if let Err(error) = DirBuilder::new().mode(0o700).create(&self.0) {
+        if let Err(error) = DirBuilder::new().mode(0o700).create(&self.path) {
             // An existing directory does not belong to this run, so the guard must not remove it.
             guard.done(&remove)?;
-            return Err(error).with_context(|| format!("cannot create {}", self.0.display()));
+            return Err(error).with_context(|| format!("cannot create {}", self.path.display()));
         }
 
+        let shared = self.shared_part(self.path.clone());
+        if self.is_for_containers {
+            fs::create_dir(&shared)?;
+            fs::set_permissions(&shared, Permissions::from_mode(0o777))?;
+        }
         if let Some(user) = privilege.user() {
-            chown(&self.0, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
+            lchown(&shared, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
+            lchown(&self.path, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
         }
         Ok(())
     }
 
     /// The path without the symbolic links in `$TMPDIR`. A command could replace the last component, so that stays.
     pub(crate) fn real_path(&self) -> Result<PathBuf> {
-        Ok(std::env::temp_dir().canonicalize()?.join(self.0.file_name().unwrap_or_default()))
+        Ok(self.shared_part(std::env::temp_dir().canonicalize()?.join(self.path.file_name().unwrap_or_default())))
+    }
+
+    fn shared_part(&self, directory: PathBuf) -> PathBuf {
+        if self.is_for_containers { directory.join(OPEN_SUBDIRECTORY) } else { directory }
     }
 
     /// The name of the environment variable that passes the directory to a local command.
@@ -65,6 +82,6 @@ impl WorkDirectory {
 
     /// The value of [`VARIABLE`](Self::VARIABLE).
     pub(crate) fn value(&self) -> String {
-        self.0.display().to_string()
+        self.shared_part(self.path.clone()).display().to_string()
     }
 }

@@ -18,6 +18,7 @@ use crate::cli::args::CommandArgs;
 use crate::cluster::Cluster;
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND, Usage, shell_code};
 use crate::fault::ProgramScope;
+use crate::lab;
 use crate::linux::process::child::spawn_prepared;
 use crate::linux::process::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
 use crate::linux::process::signals::{Signals, is_wake, note_ctrl_c};
@@ -107,15 +108,21 @@ impl Command {
     /// returns a command that has already exited.
     pub(super) fn start(&self, executor: &Executor, scope: Option<&ProgramScope>) -> Result<Running> {
         let prepare = |pid| scope.map_or(Ok(()), |scope| executor.add_to_scope(scope, pid));
-        let spawn =
-            || if scope.is_some() { spawn_prepared(&mut self.build(), prepare) } else { Ok(self.build().spawn()) };
+        let spawn = |command: &mut process::Command| {
+            if scope.is_some() { spawn_prepared(command, prepare) } else { Ok(command.spawn()) }
+        };
+        let mut command = self.build();
         let spawned = match &self.inside {
             Some(inside) if sudo::is_needed()? => {
                 let (child, pid) = sudo_enter::spawn(inside, &self.program, &self.arguments, prepare)?;
                 return Ok(Running::Child { child, pid, own_session: false });
             }
-            Some(inside) => inside.open()?.run_with_etc(spawn)?,
-            None => spawn(),
+            Some(inside) => {
+                let ns = inside.open()?;
+                lab::unset_proxies_in(&ns, &mut command);
+                ns.run_with_etc(|| spawn(&mut command))?
+            }
+            None => spawn(&mut command),
         };
         Ok(match spawned? {
             Ok(child) => {

@@ -9,7 +9,9 @@ mod out;
 mod privileges;
 mod selection;
 mod start_time;
+mod sudo_drill;
 mod sudo_enter;
+mod sudo_socket;
 
 use std::process::ExitCode;
 
@@ -111,6 +113,9 @@ fn dispatch(Cli { json, verbose, strict: is_strict, mut verb }: Cli) -> Result<E
         Verb::Storm(args) => run::storm(&selection, args, json),
         Verb::Drill(args) => drill::run(&selection, args, json),
         Verb::Enter { socket } => enter::run(socket.as_deref()),
+        // Without a socket, it only shows that sudo allows it.
+        Verb::SudoDrill { socket: None } => Ok(ExitCode::SUCCESS),
+        Verb::SudoDrill { socket: Some(socket) } => dispatch_with_strict_variable(sudo_drill::take_over(socket)?),
         Verb::Guard => Ok(run::guard()),
         Verb::Session(_) => session_server::run(&selection.cluster, &selection.selectors, logging::enable),
         verb => {

@@ -53,7 +53,9 @@ pub(super) struct RoundContext<'a> {
 impl Setup {
     pub(crate) fn new(drill: Drill, executor: Executor, etcd: Option<Etcd>, privilege: Privilege) -> Result<Self> {
         let directory = std::env::current_dir().context("cannot read the working directory")?;
-        Ok(Self { drill, executor, etcd, privilege, work: WorkDirectory::choose(), directory })
+        let mut work = WorkDirectory::choose();
+        work.is_for_containers = drill.container().is_some();
+        Ok(Self { drill, executor, etcd, privilege, work, directory })
     }
 
     /// Looks up which nodes have the drill's roles now.
@@ -105,6 +107,9 @@ impl Setup {
         env.insert("PAGER".into(), "cat".into());
         if let Some(etcd) = &self.etcd {
             env.extend(etcd.environment());
+        }
+        if let Some(options) = &self.drill.etcd {
+            env.insert("PLAYDEAD_JOB".into(), options.job.to_string());
         }
         Script { command: String::new(), env, directory: self.directory.clone(), via: None, as_caller: false }
     }

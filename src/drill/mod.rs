@@ -6,6 +6,7 @@
 
 mod check;
 mod client;
+mod container;
 mod context;
 mod etcd;
 mod gate;
@@ -20,8 +21,9 @@ use std::sync::atomic::AtomicBool;
 use anyhow::{Context, Result};
 
 pub(crate) use self::check::{check, list_etcd_rounds};
+pub(crate) use self::container::{ContainerCommand, EngineName, Placement};
 pub(crate) use self::context::Setup;
-pub(crate) use self::etcd::{Etcd, LabConditions, RequestNamespace, check_space_for_labs};
+pub(crate) use self::etcd::{Etcd, Forward, LabConditions, RequestNamespace, check_space_for_labs};
 pub(crate) use self::gate::Gate;
 use self::job::{Job, RoundEnd};
 #[cfg(test)]

@@ -28,7 +28,8 @@ impl Drill {
 
         let mut drills = Vec::new();
         for (number, plans) in (1..).zip(split_plans(&options.plans, self.jobs)) {
-            let mut drill = Self { etcd: Some(EtcdOptions { plans, ..options.clone() }), jobs: 1, ..self.clone() };
+            let mut drill =
+                Self { etcd: Some(EtcdOptions { plans, job: number, ..options.clone() }), jobs: 1, ..self.clone() };
             // The record matches a heal to its fault by name.
             drill.request.name = drill.request.name.and_then(|name| format!("{name}-job{number}").parse().ok());
             drills.push(drill);

@@ -107,7 +107,8 @@ fn make_node(layout: &Layout, role: Role) -> Result<()> {
         let etc = nodes::etc(&layout.name, role);
         fs::create_dir_all(&etc).with_context(|| format!("cannot create {}", etc.display()))?;
         let hosts = etc.join("hosts");
-        fs::write(&hosts, layout.hosts()).with_context(|| format!("cannot write {}", hosts.display()))?;
+        fs::write(&hosts, layout.hosts_of(role, &host_name()))
+            .with_context(|| format!("cannot write {}", hosts.display()))?;
         // Ignore the umask, because commands of other users resolve names too.
         fs::set_permissions(&hosts, Permissions::from_mode(0o644))?;
     }
@@ -125,6 +126,11 @@ fn make_node(layout: &Layout, role: Role) -> Result<()> {
         Role::Agent | Role::Etcd(_) => {}
     }
     RouteSocket::open(&ns)?.set_up("lo")
+}
+
+/// The machine's name, which the nodes share.
+pub(crate) fn host_name() -> String {
+    fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned()
 }
 
 /// Connects a node to the switch and assigns its addresses, if the node is on that segment.

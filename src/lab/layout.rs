@@ -145,15 +145,47 @@ impl Layout {
         }
     }
 
-    /// The hosts file of every node of the lab. Its first line is the marker.
+    /// The hosts file that names every node of the lab. Its first line is the marker.
     pub fn hosts(&self) -> String {
+        self.hosts_file(self.node_names())
+    }
+
+    /// The hosts file of one node, on a machine with this name.
+    pub(super) fn hosts_of(&self, role: Role, host_name: &str) -> String {
+        self.hosts_file(self.names_on(role, host_name))
+    }
+
+    fn hosts_file(&self, names: Vec<(IpAddr, String)>) -> String {
         let mut text = mark(&self.name) + "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
-        for role in self.roles() {
-            for address in self.addresses(role) {
-                let _ = writeln!(text, "{address} {role}");
-            }
+        for (address, name) in names {
+            let _ = writeln!(text, "{address} {name}");
         }
         text
+    }
+
+    fn node_names(&self) -> Vec<(IpAddr, String)> {
+        let mut names = Vec::new();
+        for role in self.roles() {
+            for address in self.addresses(role) {
+                names.push((address, role.to_string()));
+            }
+        }
+        names
+    }
+
+    /// The names that resolve on a node. All nodes have the machine's host name, so on each it leads to that node,
+    /// unless the name is taken.
+    pub(crate) fn names_on(&self, role: Role, host_name: &str) -> Vec<(IpAddr, String)> {
+        let mut names = self.node_names();
+        let Some(&own_address) = self.addresses(role).first() else { return names };
+        let short_name = host_name.split('.').next().unwrap_or_default();
+        for name in [host_name, short_name] {
+            let is_taken = name == "localhost" || names.iter().any(|(_, taken)| taken.eq_ignore_ascii_case(name));
+            if !name.is_empty() && !is_taken {
+                names.push((own_address, name.into()));
+            }
+        }
+        names
     }
 }
 
@@ -240,6 +272,20 @@ mod tests {
         }
         for members in [0, 10] {
             assert!(Layout::new("lab", members, false).is_err());
+        }
+    }
+
+    #[test]
+    fn the_host_name_leads_to_the_node_unless_it_is_taken() {
+        let layout = Layout::new("lab", 1, true).unwrap();
+        for (role, host_name, added) in [
+            (Role::Agent, "ci", "10.78.0.10 ci\n"),
+            (Role::Etcd(1), "ci.test", "10.77.0.11 ci.test\n10.77.0.11 ci\n"),
+            (Role::Agent, "ETCD1.test", "10.78.0.10 ETCD1.test\n"),
+            (Role::Agent, "localhost", ""),
+            (Role::Switch, "ci", ""),
+        ] {
+            assert_eq!(layout.hosts_of(role, host_name), layout.hosts() + added);
         }
     }
 

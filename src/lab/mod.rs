@@ -15,12 +15,14 @@ mod layout;
 mod link;
 mod nodes;
 mod process;
+mod proxy;
 mod space;
 mod status;
 mod up;
 
 pub(crate) use abandoned::{OwnerLock, remove_abandoned};
 pub(crate) use backup::Backup;
+pub(crate) use build::host_name;
 #[cfg(feature = "cli")]
 pub(crate) use certificates::Certificates;
 pub use down::{Removed, down};
@@ -29,6 +31,7 @@ pub use layout::{DEFAULT_NAME, Layout, MOST_MEMBERS, PRIVATE_PREFIX, Role, check
 pub use link::{plug, unplug};
 pub(crate) use nodes::split_name;
 pub use nodes::{Node, choose, find, labs, log_directory, node, nodes};
+pub(crate) use proxy::unset_proxies_in;
 pub(crate) use space::check_disk_space;
 pub use status::{EtcdStatus, NodeStatus, status};
 pub(crate) use up::up_with_flags;

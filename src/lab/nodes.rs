@@ -30,7 +30,7 @@ pub struct Node {
 
 impl Node {
     /// Returns the node with this role in the layout.
-    pub(super) fn of(layout: &Layout, role: Role) -> Self {
+    pub(crate) fn of(layout: &Layout, role: Role) -> Self {
         Self {
             lab: layout.name.clone(),
             name: role.to_string(),

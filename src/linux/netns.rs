@@ -27,6 +27,7 @@ use crate::id::{NetnsId, ProcessId};
 pub const NAMES: &str = "/run/netns";
 /// Where `ip netns` keeps the files that replace those of `/etc` inside a named namespace.
 pub const ETC: &str = "/etc/netns";
+const NSCD_SOCKET: &str = "/var/run/nscd/socket";
 /// The namespace of the calling thread.
 const CURRENT: &str = "/proc/thread-self/ns/net";
 
@@ -190,6 +191,11 @@ impl NetNs {
         Ok(NetnsId { device: meta.dev(), inode: meta.ino() })
     }
 
+    /// The name by which `ip netns` knows the namespace, if it was opened by that.
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.path.strip_prefix(NAMES).ok()?.to_str()
+    }
+
     /// The process by which the namespace was opened.
     pub(crate) fn pid(&self) -> Option<ProcessId> {
         self.path.to_str()?.strip_prefix("/proc/")?.strip_suffix("/ns/net")?.parse().ok()
@@ -262,6 +268,7 @@ impl NetNs {
             if !self.etc_copies.is_empty() {
                 mount_copies(&self.etc_copies)?;
             }
+            hide_nscd()?;
             Ok(f())
         })
     }
@@ -348,6 +355,17 @@ fn mount_over_etc(directory: &Path) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// glibc would send its lookups to nscd, which reads the host's files.
+fn hide_nscd() -> Result<()> {
+    let none: Option<&Path> = None;
+    let socket = Path::new(NSCD_SOCKET);
+    if !socket.exists() {
+        return Ok(());
+    }
+    hide_mounts_at(socket)?;
+    mount(Some("/dev/null"), socket, none, MsFlags::MS_BIND, none).context("cannot hide the socket of nscd")
 }
 
 /// Keeps later mounts at this path from propagating to other mount namespaces. Other mounts stay shared, so that

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use serde::de::DeserializeOwned;
 
 use super::request::ObserveRequest;
@@ -11,6 +11,7 @@ use super::sudo::{Call, ObserverCall, Sudo};
 use crate::cluster::Cluster;
 use crate::id::ProcessId;
 use crate::inject::{ClientObserver, Sample, deduplicate};
+use crate::linux::netns::NetNs;
 
 /// The methods are those of [`ClientObserver`]. Dropping it ends the observation.
 pub(crate) struct ObserverHandle(Backend);
@@ -55,6 +56,12 @@ impl ObserverHandle {
 
     pub(crate) fn follow(&mut self, endpoints: &[SocketAddr]) -> Result<Vec<String>> {
         self.call(ObserverCall::Follow(endpoints.to_vec()), |observer| observer.follow(endpoints))
+    }
+
+    pub(crate) fn replace_namespace(&mut self, ns: NetNs) -> Result<()> {
+        let Backend::Direct(observer) = &mut self.0 else { bail!("internal error: a target needs root") };
+        observer.replace_namespace(ns);
+        Ok(())
     }
 
     pub(crate) fn unfollow(&mut self) -> Result<()> {

@@ -48,7 +48,7 @@ impl WorkFiles {
         for (length, path) in list_by_size(&root) {
             let name = path.strip_prefix(&root).unwrap_or(&path).to_string_lossy().into_owned();
             let fits = files.kept.len() < MAX_FILES && length <= bytes_left;
-            if fits && let Ok(file) = open_owned(&path, owner) {
+            if fits && let Ok(file) = open_owned(&path, owner, work.is_for_containers) {
                 bytes_left -= length;
                 files.kept.push(WorkFile { name, file, length });
             } else {
@@ -108,10 +108,13 @@ fn list_by_size(root: &Path) -> Vec<(u64, PathBuf)> {
     found
 }
 
-/// Opens a regular file. With an `owner`, rejects other users' files, to which a hard link could lead.
-fn open_owned(path: &Path, owner: Option<Uid>) -> Result<File> {
+/// Opens a regular file. With an `owner`, rejects other users' files, to which a hard link could lead. A container
+/// writes as its own user, so with containers, a file that everyone may read is accepted too.
+fn open_owned(path: &Path, owner: Option<Uid>, has_containers: bool) -> Result<File> {
     let file = open_unlinked(path)?;
-    let uid = file.metadata().context("cannot read the file's owner")?.uid();
-    ensure!(owner.is_none_or(|owner| owner.as_raw() == uid), "the file belongs to another user");
+    let metadata = file.metadata().context("cannot read the file's owner")?;
+    let is_own = owner.is_none_or(|owner| owner.as_raw() == metadata.uid());
+    let is_public = metadata.mode() & libc::S_IROTH != 0;
+    ensure!(is_own || (has_containers && is_public), "the file belongs to another user");
     Ok(file)
 }

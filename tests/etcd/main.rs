@@ -23,6 +23,7 @@ testkit::shell_modules!(
     configurations,
     drill,
     drill_conditions,
+    drill_environment,
     drill_etcd,
     drill_gate,
     drill_jobs,

@@ -10,6 +10,8 @@ mod compose;
 mod compose_evidence;
 mod container_nodes;
 mod containers;
+mod drill_compose;
+mod drill_image;
 mod engine_access;
 mod engine_effects;
 mod go;
@@ -25,4 +27,4 @@ mod shipped;
 mod sidecar;
 mod zookeeper;
 
-testkit::shell_modules!(evidence, examples, kubernetes, lost_reply, pods, saved_firewall, survivors, systems);
+testkit::shell_modules!(evidence, examples, kubernetes, lost_reply, nscd, pods, saved_firewall, survivors, systems);

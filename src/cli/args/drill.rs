@@ -13,7 +13,7 @@ use super::drill_lab::{DrillLabArgs, ETCD};
 use super::list::{List, ListParser, Trimmed, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use super::strict;
-use crate::drill::{DrillKind, Judge, Pattern, Plan, Request};
+use crate::drill::{DrillKind, EngineName, Judge, Pattern, Plan, Request};
 use crate::error::Usage;
 use crate::fault::time::duration;
 use crate::fault::{
@@ -213,6 +213,10 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
     #[arg(conflicts_with = "peers")]
     pub(crate) when_alone: Option<String>,
+    /// Container engine to which a start script passes `$PLAYDEAD_CONTAINER_OPTIONS`.
+    #[arg(long, value_enum, ignore_case = true, requires_all = ["etcd", "command"], help_heading = ETCD)]
+    #[arg(conflicts_with = "peers", hide_short_help = true)]
+    pub(crate) engine: Option<EngineName>,
     #[command(flatten)]
     pub(crate) lab: DrillLabArgs,
     /// Lines that are successes [default: stdout].

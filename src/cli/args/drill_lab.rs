@@ -1,18 +1,23 @@
 //! The options of `playdead drill --etcd` that shape its private lab.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::drill::LabConditions;
+use crate::drill::{Forward, LabConditions};
+use crate::error::Usage;
 
 pub(super) const ETCD: &str = "Loss of etcd";
 
 // clap waives `requires = "etcd"` if a peer is given, because a peer conflicts with `--etcd`. Released
 // command lines may have `--etcd-binary` beside a peer.
 #[derive(Debug, Clone, Args)]
-#[expect(clippy::struct_field_names, reason = "clap derives the options from these names")]
 pub(crate) struct DrillLabArgs {
+    /// Relay this TCP port of the service's loopback to this host.
+    #[arg(long, value_name = "[LOCAL:HOST:]PORT", value_delimiter = ',', requires = "etcd", help_heading = ETCD)]
+    #[arg(conflicts_with = "peers", hide_short_help = true)]
+    pub(crate) forward: Vec<Forward>,
     /// etcd executable for the private lab [default: etcd from sudo's PATH].
     #[arg(long, value_name = "PATH", requires = "etcd", help_heading = ETCD, hide_short_help = true)]
     etcd_binary: Option<PathBuf>,
@@ -51,6 +56,7 @@ impl DrillLabArgs {
     /// The name of one of these options that the user has given.
     pub(crate) fn first_given(&self) -> Option<&'static str> {
         let options = [
+            ("--forward", !self.forward.is_empty()),
             ("--etcd-binary", self.etcd_binary.is_some()),
             ("--etcd-tls", self.etcd_tls),
             ("--etcd-auth", self.etcd_auth),
@@ -60,6 +66,16 @@ impl DrillLabArgs {
         options.into_iter().find_map(|(name, is_given)| is_given.then_some(name))
     }
 
+    pub(crate) fn check_forwards(&self) -> Result<(), Usage> {
+        let mut ports = BTreeSet::new();
+        for Forward { local_port, .. } in &self.forward {
+            if !ports.insert(local_port) {
+                return Err(Usage(format!("--forward has the local port {local_port} twice")));
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) fn conditions(&self) -> LabConditions {
         LabConditions {
             binary: self.etcd_binary.clone(),
@@ -67,6 +83,7 @@ impl DrillLabArgs {
             has_auth: self.etcd_auth,
             has_host_names: self.etcd_host_names,
             flags: self.etcd_flag.clone(),
+            forwards: self.forward.clone(),
         }
     }
 }

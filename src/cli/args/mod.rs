@@ -343,6 +343,12 @@ Examples:
         /// Socket of the calling playdead.
         socket: Option<String>,
     },
+    /// Run the drill of an unprivileged playdead.
+    #[command(hide = true)]
+    SudoDrill {
+        /// Socket of the calling playdead.
+        socket: Option<String>,
+    },
     /// Serve JSON requests on stdin and stdout.
     ///
     /// Client libraries and remote nodes use this protocol. Each request and response is one line; see

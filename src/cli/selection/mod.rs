@@ -11,8 +11,9 @@ use super::args::{PlaceArgs, Verb};
 use super::out;
 use crate::cluster::{self, Cluster, NodesFile, OtherNames, Role};
 use crate::drill::DrillKind;
-use crate::error::Usage;
+use crate::error::{NotRunning, Usage, is_of};
 use crate::fault::{Host, PeerSpec};
+use crate::inject::NetnsSelector;
 use crate::lab;
 use crate::ops::{SearchSelector, TargetSelector, peer_selectors};
 use crate::shell;
@@ -50,7 +51,11 @@ impl Selection {
             None => Vec::new(),
         };
         let cluster = Arc::new(Cluster::new(nodes, other_names));
-        Ok(Self { file, cluster, selectors: args.selectors() })
+        let mut selectors = args.selectors();
+        if args.nodes.as_deref().is_some_and(cluster::is_compose) {
+            selectors = selectors.into_iter().map(|selector| as_compose_service(&cluster, selector)).collect();
+        }
+        Ok(Self { file, cluster, selectors })
     }
 
     /// The nodes of the file, or else of a lab.
@@ -90,6 +95,18 @@ impl Selection {
             None => SearchSelector::Named(self.selectors.clone()),
         }
     }
+}
+
+/// Compose names the container of the service `app` like `shop-app-1`. So `--container app` selects that service, unless
+/// a container has the name.
+fn as_compose_service(cluster: &Cluster, selector: TargetSelector) -> TargetSelector {
+    if let TargetSelector::Namespace(container @ NetnsSelector::Container(name)) = &selector
+        && cluster.named(name).next().is_some()
+        && container.open().is_err_and(|error| is_of::<NotRunning>(&error))
+    {
+        return TargetSelector::Node(name.clone());
+    }
+    selector
 }
 
 /// Reads `$PLAYDEAD_NODES`, or else `playdead.toml` in this directory or a parent.

@@ -28,6 +28,8 @@ pub(in crate::drill) struct Log {
     pub(in crate::drill) sockets: Activity,
     /// Describes the last exit that was an error.
     pub(in crate::drill) last_exit: Option<String>,
+    /// Whether the service is a container that has restarted with another address.
+    pub(in crate::drill) has_new_address: bool,
     last_success: Option<String>,
     /// Whether a redirect is a success.
     pub(in crate::drill) accepts_redirects: bool,
@@ -83,6 +85,7 @@ impl Log {
             trace: Trace::default(),
             sockets: Activity::default(),
             last_exit: None,
+            has_new_address: false,
             last_success: None,
             accepts_redirects: true,
             last_redirect: None,

@@ -8,7 +8,9 @@ mod output;
 mod process;
 mod requests;
 mod resources;
+mod service;
 mod tls_variables;
+mod watched;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -20,18 +22,19 @@ pub(super) use self::checks::Check;
 pub(super) use self::log::Log;
 use self::log::message;
 pub(super) use self::messages::Messages;
-use self::process::{Launcher, Party, Process};
+use self::process::{Launcher, Party};
 pub(super) use self::requests::Overlap;
 use self::requests::Requests;
 pub(super) use self::resources::ResourceUse;
+pub(super) use self::service::RunningService;
 use self::tls_variables::TlsVariables;
+use self::watched::Change;
+pub(super) use self::watched::WatchedService;
 use crate::cleanup::cancel::CancelToken;
 use crate::drill::context::RoundContext;
 use crate::drill::etcd::Etcd;
 use crate::drill::judge::Observed;
 use crate::drill::spec::{Drill, Judge, Patterns};
-use crate::id::ProcessId;
-use crate::linux::process::Stat;
 use crate::linux::process::usage::Usage;
 use crate::linux::thread::lock;
 use crate::ops::{Inside, ObserverHandle};
@@ -48,11 +51,10 @@ const RESOURCE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Client {
     /// `None` for a service that is already running.
-    command: Option<String>,
-    /// With the number of its operation in the trace, if it is a run of a command.
-    run: Option<(Process, Option<usize>)>,
-    /// The first process of a service that is already running, until it exits.
-    pub(super) main_process: Option<(ProcessId, Stat)>,
+    service: Option<RunningService>,
+    /// The number of the current run's operation in the trace, if each run of the command is one.
+    operation: Option<usize>,
+    pub(super) watched: WatchedService,
     pub(super) requests: Option<Requests>,
     pub(super) always: Option<Check>,
     pub(super) when_alone: Option<Check>,
@@ -92,6 +94,7 @@ impl Client {
         context: &RoundContext,
         drill: &Drill,
         judge: Option<Judge>,
+        service: Option<RunningService>,
         observer: ObserverHandle,
     ) -> Result<Self> {
         let namespace = match drill.selectors.first() {
@@ -111,13 +114,13 @@ impl Client {
             observer,
             healthy_endpoints: context.setup.etcd.as_ref().map(|etcd| etcd.endpoints_without(&[])),
             tls_variables: Arc::new(Mutex::new(TlsVariables::new(tls_variables))),
-            client_id: fastrand::u64(..),
+            container_options: service.as_ref().map(|service| service.container_options.clone()).unwrap_or_default(),
         };
         let start = Instant::now();
         Ok(Self {
-            command: drill.command.as_ref().map(|command| format!("exec {command}")),
-            run: None,
-            main_process: None,
+            service,
+            operation: None,
+            watched: WatchedService::default(),
             always: None,
             when_alone: None,
             requests: drill.service.as_ref().map(|service| Requests::new(service, &launcher)).transpose()?,
@@ -146,9 +149,7 @@ impl Client {
 
     /// Begins the log of another round, and returns the previous one. The client and a request command keep running.
     pub(super) fn start_new_log(&mut self) -> Result<Log> {
-        if let Some((_, operation)) = &mut self.run {
-            *operation = None;
-        }
+        self.operation = None;
         let mut log = lock(&self.log);
         self.start = Instant::now();
         self.last_poll = Duration::ZERO;
@@ -185,7 +186,9 @@ impl Client {
     /// Does whatever is due. No run or request starts between calls.
     pub(super) fn poll(&mut self) -> Result<()> {
         self.poll_process()?;
-        if self.startup.is_some() && self.command.as_ref().is_some_and(|command| self.launcher.take_conflict(command)) {
+        if self.startup.is_some()
+            && self.service.as_ref().is_some_and(|service| self.launcher.take_conflict(&service.command))
+        {
             self.start_over()?;
         }
         if let Some(requests) = &mut self.requests {
@@ -195,7 +198,7 @@ impl Client {
             check.poll(&mut self.launcher, &self.log)?;
         }
         if Instant::now() >= self.next_sample {
-            self.poll_main_process();
+            self.poll_watched_service()?;
             self.sample()?;
         }
         if self.next_resource_reading.is_some_and(|next| Instant::now() >= next) {
@@ -210,28 +213,31 @@ impl Client {
         Ok(())
     }
 
-    fn poll_main_process(&mut self) {
-        let Some((pid, first)) = &self.main_process else { return };
-        if Stat::of(*pid).is_some_and(|now| now.started == first.started && !now.has_exited()) {
-            return;
+    fn poll_watched_service(&mut self) -> Result<()> {
+        match self.watched.poll()? {
+            Some(Change::Exited(exit)) => {
+                let now = self.now();
+                let mut log = self.log();
+                log.last_exit = Some(exit.clone());
+                log.trace.add(now, Observed::Exit(exit));
+            }
+            Some(Change::Restarted { ns, has_new_address }) => {
+                self.launcher.observer.replace_namespace(ns)?;
+                self.log().has_new_address |= has_new_address;
+                self.log().write("playdead", "the container has restarted");
+            }
+            None => {}
         }
-        let exit = format!("exited ({}, pid {pid})", message(&first.name));
-        self.main_process = None;
-        let now = self.now();
-        let mut log = self.log();
-        log.last_exit = Some(exit.clone());
-        log.trace.add(now, Observed::Exit(exit));
+        Ok(())
     }
 
     fn poll_process(&mut self) -> Result<()> {
-        if let Some((process, _)) = &mut self.run
-            && let Some(code) = process.exit()?
-            && let Some((process, operation)) = self.run.take()
-        {
-            let exited = self.now();
-            let printed = process.end()?;
+        let Some(service) = &mut self.service else { return Ok(()) };
+        if let Some(code) = service.exit()? {
+            let exited = self.start.elapsed();
+            let printed = service.finish_run()?;
             let log = &mut *lock(&self.log);
-            if let Some(operation) = operation {
+            if let Some(operation) = self.operation.take() {
                 log.trace.end_operation(operation, exited);
             }
             log.add_exit(exited, code, &printed);
@@ -240,22 +246,17 @@ impl Client {
             let pause = if is_rerun { RERUN_PAUSE } else { RESTART_PAUSE };
             self.next_start = (is_rerun || self.may_exit).then(|| Instant::now() + pause);
         }
-        if let Some(command) = &self.command
-            && self.run.is_none()
-            && self.next_start.is_some_and(|start| Instant::now() >= start)
-        {
+        if service.current_run().is_none() && self.next_start.is_some_and(|start| Instant::now() >= start) {
             let log = Arc::clone(&self.log);
             let start = self.start;
-            let process = self.launcher.spawn(command, Party::Client, move |stream, line, is_complete| {
+            let started = service.start(&mut self.launcher, move |stream, line, is_complete| {
                 let now = Instant::now();
                 let mut log = lock(&log);
                 let at = now - log.start;
                 log.add_line(at, stream, line, is_complete);
             })?;
             let log = &mut *lock(&self.log);
-            let operation =
-                (log.judge == Some(Judge::ExitCode)).then(|| log.trace.begin_operation(process.started() - start));
-            self.run = Some((process, operation));
+            self.operation = (log.judge == Some(Judge::ExitCode)).then(|| log.trace.begin_operation(started - start));
         }
         Ok(())
     }
@@ -300,7 +301,10 @@ impl Client {
     }
 
     pub(super) fn last_line(&self) -> Option<String> {
-        self.run.as_ref().map_or_else(|| self.last_line.as_deref().map(message), |(process, _)| process.last_line())
+        match self.service.as_ref().and_then(RunningService::current_run) {
+            Some(process) => process.last_line(),
+            None => self.last_line.as_deref().map(message),
+        }
     }
 
     pub(super) fn last_request_error(&self) -> Option<String> {
@@ -331,9 +335,8 @@ impl Client {
 
     /// Ends all processes of the service, and keeps only the transcript of their work. Requests go on.
     pub(super) fn stop(&mut self) -> Result<()> {
-        self.end()?;
-        self.launcher.end_leftovers()?;
         self.next_start = None;
+        self.end()?;
 
         // Packets of the closed connections must not count for the next run.
         std::thread::sleep(RERUN_PAUSE);
@@ -361,15 +364,17 @@ impl Client {
         self.next_start = Some(Instant::now());
     }
 
-    /// Ends the client's process group and its requests. The next [`poll`](Self::poll) starts it again, unless it has
-    /// exited for good.
+    /// Ends the client and its requests. The next [`poll`](Self::poll) starts it again, unless it has exited for good.
     pub(super) fn end(&mut self) -> Result<()> {
         self.abandon_requests();
-        let Some((process, operation)) = self.run.take() else { return Ok(()) };
-        if let Some(operation) = operation {
+        if let Some(operation) = self.operation.take() {
             self.log().trace.abandon_operation(operation);
         }
-        self.last_line = process.end()?.last_line;
+        if let Some(service) = &mut self.service
+            && let Some(printed) = service.stop()?
+        {
+            self.last_line = printed.last_line;
+        }
         Ok(())
     }
 }

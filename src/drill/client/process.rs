@@ -1,5 +1,6 @@
 //! Starts the client, a request command or a check, and reads its lines.
 
+use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::fchown;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,21 +13,20 @@ use anyhow::{Context, Result};
 use super::log::{Printed, message};
 use super::output;
 use super::tls_variables::TlsVariables;
-use crate::cleanup::cancel::CancelToken;
-use crate::cleanup::guard::{CleanupAction, Guard, Script, StepProcesses};
+use crate::cleanup::guard::{Guard, Script};
 use crate::cleanup::job::Job;
+use crate::drill::container::OPTIONS_VARIABLE;
 use crate::drill::etcd::ETCDCTL_ENDPOINTS;
 use crate::drill::spec::{Patterns, Stream};
 use crate::error::Missing;
 use crate::id::ProcessId;
+use crate::lab;
+use crate::linux::container::launch::is_pointer_to_help;
 use crate::linux::netns::NetNs;
 use crate::linux::process::privilege::Privilege;
 use crate::linux::process::pty;
 use crate::linux::thread::{lock, start};
 use crate::ops::ObserverHandle;
-
-/// The environment variable that tells the processes of one client from those of its checks and of other clients.
-const CLIENT_MARKER: &str = "PLAYDEAD_CLIENT";
 
 pub(super) struct Launcher {
     /// Has the environment and the directory of every command.
@@ -40,12 +40,12 @@ pub(super) struct Launcher {
     /// With `--etcd`, the endpoints that a new check gets.
     pub(super) healthy_endpoints: Option<String>,
     pub(super) tls_variables: Arc<Mutex<TlsVariables>>,
-    /// The value of [`CLIENT_MARKER`].
-    pub(super) client_id: u64,
+    /// The value of [`OPTIONS_VARIABLE`] for each party.
+    pub(super) container_options: BTreeMap<Party, String>,
 }
 
 /// Whose traffic a command causes.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Party {
     Client,
     /// With `--etcd`, a check is outside the client's scope, so that it neither meets a fault nor counts as a hit.
@@ -61,12 +61,6 @@ pub(super) struct Process {
 }
 
 impl Launcher {
-    /// Ends the client's processes that have left its process group, such as a daemon.
-    pub(super) fn end_leftovers(&self) -> Result<()> {
-        let marked = StepProcesses::Marked(format!("{CLIENT_MARKER}={}", self.client_id));
-        CleanupAction::EndSteps(marked).execute(None, &CancelToken::new()).map(drop)
-    }
-
     /// Whether the command must start again, because its flags conflict with the [`TlsVariables`].
     pub(super) fn take_conflict(&self, command: &str) -> bool {
         lock(&self.tls_variables).take_conflict(command)
@@ -81,8 +75,8 @@ impl Launcher {
     ) -> Result<Process> {
         let mut script = Script { command: command.to_owned(), ..self.template.clone() };
         script.env.extend(lock(&self.tls_variables).of(command));
-        if party == Party::Client {
-            script.env.insert(CLIENT_MARKER.into(), self.client_id.to_string());
+        if let Some(options) = self.container_options.get(&party) {
+            script.env.insert(OPTIONS_VARIABLE.into(), options.clone());
         }
         let mut is_observed = true;
         if party == Party::Check
@@ -107,7 +101,10 @@ impl Launcher {
         let job = Job::start_step(script, &self.guard, |shell| {
             self.privilege.apply(shell.stdout(terminal).stderr(pipe));
             let child = match &self.namespace {
-                Some(ns) => ns.run_with_etc(|| shell.spawn())?,
+                Some(ns) => {
+                    lab::unset_proxies_in(ns, shell);
+                    ns.run_with_etc(|| shell.spawn())?
+                }
                 None => shell.spawn(),
             }?;
             // The shell is still waiting for its command.
@@ -125,6 +122,9 @@ impl Launcher {
         let tls_variables = Arc::clone(&self.tls_variables);
         let command = command.to_owned();
         let on_line = move |stream, line: &str, is_complete| {
+            if is_pointer_to_help(line) {
+                return;
+            }
             lock(&tls_variables).read_line(&command, line);
             lock(&lines).add(&patterns, stream, line);
             on_line(stream, line, is_complete);

@@ -6,11 +6,14 @@ use std::sync::atomic::AtomicBool;
 use anyhow::{Result, bail};
 
 use super::client_port::ClientPort;
+use super::forward::{Forward, Relay};
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{CleanupAction, Guard};
 use crate::cluster::{Node, lab_nodes, wait_for_lab_with};
 use crate::error::Usage;
-use crate::lab::{self, Certificates, Layout, Options, OwnerLock, PRIVATE_PREFIX};
+use crate::lab::{self, Certificates, Layout, Options, OwnerLock, PRIVATE_PREFIX, Role};
+use crate::linux::container::launch::Network;
+use crate::linux::netns::NetNs;
 
 const MEMBERS: u8 = 3;
 /// Without it, a member that returns from a partition forces an election, which would disturb the next round.
@@ -24,12 +27,16 @@ pub(crate) struct LabConditions {
     pub(crate) has_host_names: bool,
     /// For every member. They override the lab's own.
     pub(crate) flags: Vec<String>,
+    pub(crate) forwards: Vec<Forward>,
 }
 
 pub(super) struct PrivateLab {
     pub(super) name: String,
     pub(super) version: Option<String>,
     pub(super) client_port: ClientPort,
+    /// That of the service.
+    pub(super) network: Network,
+    pub(super) relays: Vec<Relay>,
     guard: Guard,
     /// Dropped after the guard has exited.
     lock: Option<OwnerLock>,
@@ -52,12 +59,15 @@ impl PrivateLab {
         let name = format!("{PRIVATE_PREFIX}{:08x}", fastrand::u32(..));
         let client_port =
             ClientPort { tls: None, has_auth: conditions.has_auth, has_host_names: conditions.has_host_names };
-        let mut private = Self { name, version: None, client_port, guard: Guard::start()?, lock: None };
+        let layout = Layout::new(&name, MEMBERS, false)?;
+        let network = service_network(&layout);
+        let mut private =
+            Self { name, version: None, client_port, network, relays: Vec::new(), guard: Guard::start()?, lock: None };
         private.guard.add(private.removal())?;
         private.lock = Some(OwnerLock::acquire(&private.name)?);
 
         let options = Options {
-            layout: Layout::new(&private.name, MEMBERS, false)?,
+            layout,
             heartbeat: None,
             etcd: conditions.binary.clone(),
             etcd_flags: [vec![PRE_VOTE.into()], conditions.flags.clone()].concat(),
@@ -68,6 +78,9 @@ impl PrivateLab {
 
         let never = AtomicBool::new(false);
         let made = lab::up_with_flags(&options, &|member| private.client_port.flags(member), &never)?;
+        for forward in &conditions.forwards {
+            private.relays.push(Relay::start(forward, &NetNs::named(&private.network.netns)?)?);
+        }
         // The advice around the cause is for a lab that stays.
         wait_for_lab_with(&private.name, &private.client_port.access()?, &made, &never)
             .map_err(|error| made.check_members().err().unwrap_or(error))?;
@@ -87,6 +100,12 @@ impl PrivateLab {
     fn removal(&self) -> CleanupAction {
         CleanupAction::RemoveLab(self.name.clone())
     }
+}
+
+fn service_network(layout: &Layout) -> Network {
+    let own_name = lab::host_name();
+    let hosts = layout.names_on(Role::Agent, &own_name);
+    Network { netns: lab::Node::of(layout, Role::Agent).netns, own_name, hosts }
 }
 
 impl Drop for PrivateLab {

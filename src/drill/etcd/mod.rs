@@ -3,9 +3,11 @@
 mod auth;
 mod census;
 mod client_port;
+mod forward;
 mod health;
 mod history;
 mod lab;
+mod no_proxy;
 mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +19,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 
 pub(super) use self::census::{CensusLog, take_censuses};
+pub(crate) use self::forward::Forward;
 pub(super) use self::health::{HealthLog, watch_health};
 pub(super) use self::history::{GrantedLease, History, LeaseId};
 use self::lab::PrivateLab;
@@ -31,6 +34,7 @@ use crate::cluster::{
 };
 use crate::drill::spec::{Need, Plan, Step};
 use crate::fault::{PeerSpec, joined};
+use crate::linux::container::launch::Network;
 use crate::linux::netlink::sockets::{Ends, abort_connections};
 
 pub(super) const ETCDCTL_ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
@@ -142,7 +146,31 @@ impl Etcd {
         let authorities = self.members.iter().map(|member| self.authority(member));
         variables.insert("ETCD_ENDPOINTS".into(), joined(authorities, ","));
         variables.insert(ETCDCTL_ENDPOINTS.into(), self.endpoints_without(&[]));
+        variables.extend(no_proxy::variables(&self.hosts()));
         variables
+    }
+
+    /// The names and addresses of the members, and those of the service in a private lab.
+    fn hosts(&self) -> Vec<String> {
+        let mut hosts = Vec::new();
+        for member in &self.members {
+            hosts.extend(member.endpoints.all.iter().map(|endpoint| endpoint.ip().to_string()));
+            hosts.extend(member.node.access.server_names.iter().chain(&member.endpoints.host_name).cloned());
+        }
+        for (address, name) in self.service_network().iter().flat_map(|network| &network.hosts) {
+            hosts.extend([address.to_string(), name.clone()]);
+        }
+        hosts
+    }
+
+    /// `None` on the user's cluster.
+    pub(super) fn service_network(&self) -> Option<&Network> {
+        Some(&self.lab.as_ref()?.network)
+    }
+
+    /// The endpoints of `--forward`.
+    pub(super) fn forwarded(&self) -> impl Iterator<Item = SocketAddr> {
+        self.lab.iter().flat_map(|lab| &lab.relays).flat_map(|relay| relay.endpoints)
     }
 
     /// Those of etcdctl's variables for the user's cluster that can conflict with a script's own flags.

@@ -185,6 +185,11 @@ impl Activity {
         self.exchanges.iter().any(|timed| timed.exchange.is_peer)
     }
 
+    /// Whether a server at `endpoint` has accepted a connection or data.
+    pub(in crate::drill) fn has_accepted(&self, endpoint: SocketAddr) -> bool {
+        self.exchanges(Flow::Delivered).any(|timed| timed.exchange.contact.endpoint == endpoint)
+    }
+
     pub(in crate::drill) fn has_peer_answered(&self) -> bool {
         self.exchanges(Flow::Received).any(|timed| timed.exchange.is_peer)
             || self.connections.iter().any(|connection| connection.last.tcp.is_established())

@@ -18,7 +18,7 @@ use anyhow::{Result, anyhow, ensure};
 use self::baseline::Baseline;
 pub(super) use self::etcd::EtcdRounds;
 use self::roles::Attempt;
-use super::client::{Client, Log, Overlap};
+use super::client::{Client, Log, Overlap, RunningService};
 use super::context::RoundContext;
 use super::judge::{Assume, Pace, Streak, Trace};
 use crate::cluster::{Aliases, Node};
@@ -82,11 +82,12 @@ impl Round<'_> {
     fn attempt(&self, context: &RoundContext, shared: &Shared, roles: &Aliases) -> Result<Attempt> {
         let drill = self.drill;
         let baseline = shared.baseline.get();
+        let service = RunningService::prepare(context, &scope_of_current_thread())?;
         let faults = self.plan_example(context, shared)?;
         let server_ports = server_ports(context, &faults);
         let observer = self.observe(context, faults)?;
-        let mut client =
-            Client::new(context, drill, baseline.map_or(drill.judge, |baseline| Some(baseline.judge)), observer)?;
+        let judge = baseline.map_or(drill.judge, |baseline| Some(baseline.judge));
+        let mut client = Client::new(context, drill, judge, service, observer)?;
         client.log().accepts_redirects = baseline.is_none_or(|baseline| baseline.has_redirects);
         if let Some(requests) = &mut client.requests
             && drill.service.as_ref().is_some_and(|service| service.is_paced)

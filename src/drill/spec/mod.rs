@@ -17,6 +17,7 @@ pub(crate) use self::patterns::{Pattern, Patterns};
 pub(super) use self::plan::{Complication, Demand, Effect, Need, Step};
 pub(crate) use self::plan::{Plan, Victims};
 pub(crate) use self::request::Request;
+use super::container::ContainerService;
 use super::gate::Gate;
 use crate::cluster::Cluster;
 use crate::fault::time::seconds;
@@ -84,6 +85,9 @@ pub(crate) struct EtcdOptions {
     pub(crate) setup: Option<String>,
     pub(crate) always: Option<String>,
     pub(crate) when_alone: Option<String>,
+    pub(crate) container: Option<ContainerService>,
+    /// The number of the job that runs these rounds, counted from 1.
+    pub(crate) job: usize,
 }
 
 #[derive(Debug, Clone)]
@@ -159,6 +163,10 @@ impl Drill {
             None => names.extend(self.rounds().iter().filter_map(|round| round.kind).map(DrillKind::name)),
         }
         names
+    }
+
+    pub(super) fn container(&self) -> Option<&ContainerService> {
+        self.etcd.as_ref()?.container.as_ref()
     }
 
     pub(super) fn peers(&self) -> String {

@@ -134,7 +134,7 @@ pub(crate) fn look_up(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<ResolvedPeer>> 
 }
 
 /// The addresses at which other hosts reach the namespace.
-pub(in crate::inject) fn routable_addresses(snapshot: &Snapshot) -> Result<Vec<IpAddr>> {
+pub(crate) fn routable_addresses(snapshot: &Snapshot) -> Result<Vec<IpAddr>> {
     Ok(snapshot.ips()?.into_iter().filter(is_routable).collect())
 }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::id::ProcessId;
 use crate::inject::scope::with_descendants;
+use crate::linux::container::launch::is_engine_process;
 use crate::linux::process::Stat;
 
 /// A search for descendants reads the status of every process, which is too slow for each sample.
@@ -30,8 +31,9 @@ impl Departures {
         }
     }
 
-    /// `list_members` reads the processes in the client's cgroups.
-    pub(super) fn update(&mut self, list_members: impl Fn() -> BTreeSet<ProcessId>) {
+    /// `list_members` reads the processes in the client's cgroups. If those cover its containers, it does not matter
+    /// that the engine's command leaves, as rootless Podman does under systemd.
+    pub(super) fn update(&mut self, covers_containers: bool, list_members: impl Fn() -> BTreeSet<ProcessId>) {
         let began = Instant::now();
         if self.next_search.is_none_or(|next| began >= next) {
             let mut roots = list_members();
@@ -48,7 +50,7 @@ impl Departures {
         let missing_before = std::mem::take(&mut self.departed);
         for pid in missing {
             match self.running(pid) {
-                Some(stat) if has_address_space(pid) => {
+                Some(stat) if !(covers_containers && is_engine_or_its_child(pid, &stat)) && has_address_space(pid) => {
                     self.departed.insert(pid);
                     // A new process appears in /proc slightly earlier than in its cgroup.
                     if missing_before.contains(&pid) {
@@ -66,6 +68,12 @@ impl Departures {
     fn running(&self, pid: ProcessId) -> Option<Stat> {
         Stat::of(pid).filter(|stat| !stat.has_exited() && self.known.get(&pid) == Some(&stat.started))
     }
+}
+
+/// A child of conmon is a container.
+fn is_engine_or_its_child(pid: ProcessId, stat: &Stat) -> bool {
+    let is_container = Stat::of(stat.parent).is_some_and(|parent| parent.name == "conmon");
+    is_engine_process(pid) || (is_engine_process(stat.parent) && !is_container)
 }
 
 /// An exiting process leaves the list of its cgroup before it becomes a zombie, but after it has lost its memory.

@@ -157,6 +157,14 @@ impl ClientObserver {
         Ok(names)
     }
 
+    /// Observes `ns` instead of the namespace that counts as the client, whose container has restarted.
+    pub(crate) fn replace_namespace(&mut self, ns: NetNs) {
+        if let Some(namespace) = self.namespaces.iter_mut().find(|one| one.is_whole) {
+            namespace.ns = ns;
+            self.replace_counters();
+        }
+    }
+
     /// Undoes every [`follow`](Self::follow).
     pub(crate) fn unfollow(&mut self) {
         self.namespaces.iter_mut().for_each(|namespace| namespace.is_whole = false);

@@ -85,7 +85,7 @@ impl Processes {
     /// Finds the processes of the commands that have left their cgroup. They remain part of the client.
     pub(super) fn track_departures(&mut self) {
         if let Part::Moved(program) = &self.commands {
-            self.departures.update(|| program.processes().into_iter().flatten().collect());
+            self.departures.update(program.has_containers(), || program.processes().into_iter().flatten().collect());
         }
     }
 

@@ -13,7 +13,7 @@ use crate::id::ProcessId;
 use crate::linux::netlink::nft::Nft;
 use crate::linux::process::Stat;
 use crate::linux::process::caller::check_may_change;
-use crate::linux::process::cgroup::scope::LockedCgroup;
+use crate::linux::process::cgroup::scope::{LockedCgroup, is_container_parent};
 use crate::linux::process::cgroup::{self, Cgroup};
 
 /// Before Linux 6.11, a rule counts levels from the real root, which a cgroup namespace hides. Rules in a container
@@ -25,7 +25,7 @@ pub(super) struct ScopeCgroups {
     root: Cgroup,
     /// The name that all of them have. `None` for a cgroup that playdead must not change.
     name: Option<String>,
-    /// Each with its lock, once it has been created.
+    /// Each with its lock, once it has been created. The parent of a drill's containers has none.
     cgroups: BTreeMap<Cgroup, Option<LockedCgroup>>,
     /// The socket of the fault, for [`sweep_with_socket`]. Weak, because its tables exist until it closes.
     pub(super) socket: OnceLock<Weak<Nft>>,
@@ -46,9 +46,23 @@ impl ScopeCgroups {
     /// Creates the planned cgroup, and shares those that other faults have created for the program.
     pub(super) fn create(&mut self) -> Result<()> {
         let mut wanted = self.root.descendants();
+        let container_parent = wanted.iter().find(|cgroup| self.is_container_parent(cgroup)).cloned();
         wanted.retain(|cgroup| Some(cgroup.name()) == self.name.as_deref());
         wanted.extend(self.cgroups.keys().cloned());
-        wanted.iter().try_for_each(|cgroup| self.lock(cgroup).map(drop))
+        wanted.iter().try_for_each(|cgroup| self.lock(cgroup).map(drop))?;
+
+        if let Some(parent) = container_parent {
+            self.cgroups.insert(parent, None);
+        }
+        Ok(())
+    }
+
+    fn is_container_parent(&self, cgroup: &Cgroup) -> bool {
+        self.name.as_ref().is_some_and(|name| is_container_parent(cgroup, name))
+    }
+
+    pub(super) fn has_container_parent(&self) -> bool {
+        self.cgroups.keys().any(|cgroup| self.is_container_parent(cgroup))
     }
 
     /// Moves a process into one of the cgroups, unless it is in one or has exited.

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 
 use super::cgroups::ScopeCgroups;
 use super::descendants::with_descendants;
-use super::identity::unique_process_key;
+use super::identity::{cgroup_name, unique_process_key};
 use super::successor::SuccessorWatch;
 use super::sweep::sweep;
 use crate::error::{Missing, Usage};
@@ -69,6 +69,16 @@ impl Program {
             successors: None,
             notes: Vec::new(),
         })
+    }
+
+    /// The name that the scope's cgroups will have.
+    pub(crate) fn cgroup_name(scope: &ProgramScope) -> Result<String> {
+        cgroup_name(&Self::find(scope)?.scope).context("internal error: a unit has its own cgroup")
+    }
+
+    /// Whether the scope also covers the containers that its command starts.
+    pub(in crate::inject) fn has_containers(&self) -> bool {
+        self.cgroups.has_container_parent()
     }
 
     pub(in crate::inject) fn check_movable(&self) -> Result<()> {

@@ -14,11 +14,10 @@ use serde_json::Value;
 use super::engine_proxy;
 use super::{DOCKER_DNS, ENGINES, ONLY_USER, engine, is_here, is_not_found, reason, rootless};
 use crate::id::ProcessId;
+use crate::linux::process::environment::SYSTEM_PATH;
 use crate::linux::process::privilege::sudo_user;
 use crate::linux::process::tool::{ToolError, is_timeout};
 use crate::linux::rights::is_started_for_other_user;
-
-const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/snap/bin";
 
 /// Docker or Podman, of one user.
 #[derive(Debug, Clone, Default)]

@@ -6,6 +6,7 @@ mod docker_proxy;
 pub(crate) mod engine_proxy;
 mod forwarder;
 mod inspect;
+pub(crate) mod launch;
 pub mod pod;
 mod ports;
 mod rootless;

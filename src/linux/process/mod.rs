@@ -4,6 +4,7 @@ pub mod autogroup;
 pub(crate) mod caller;
 pub mod cgroup;
 pub mod child;
+pub(crate) mod environment;
 pub(crate) mod output;
 pub mod privilege;
 pub(crate) mod pty;

@@ -16,6 +16,7 @@ use nix::unistd::{
     Gid, Uid, User, geteuid, getgrouplist, getppid, getsid, setfsgid, setfsuid, setgid, setgroups, setsid, setuid,
 };
 
+use super::environment;
 use crate::linux::rights::Rights;
 use crate::linux::thread::on_own_thread;
 
@@ -58,7 +59,9 @@ impl Privilege {
     /// Applies these privileges to the command. Starting it fails if this process may not switch to the user.
     pub fn apply<'a>(&self, command: &'a mut Command) -> &'a mut Command {
         let Self::Dropped(user) = self else { return command };
-        if let Some(user) = user {
+        if let Some(variables) = user.as_ref().and_then(environment::kept_for) {
+            environment::inherit(command, variables);
+        } else if let Some(user) = user {
             command.env("HOME", &user.dir).env("USER", &user.name).env("LOGNAME", &user.name);
         }
         let user = user.as_ref().map(|user| (user.uid, user.gid, groups(user)));

@@ -92,6 +92,7 @@ pub(crate) struct Tool<'a> {
     command: &'a mut Command,
     timeout: Duration,
     input: Option<Vec<u8>>,
+    stdin: Option<Stdio>,
     collects_output: bool,
     ends_with_parent: bool,
 }
@@ -99,12 +100,16 @@ pub(crate) struct Tool<'a> {
 impl<'a> Tool<'a> {
     /// Replaces the standard streams of `command`.
     pub(crate) fn new(command: &'a mut Command, timeout: Duration) -> Self {
-        Self { command, timeout, input: None, collects_output: true, ends_with_parent: true }
+        Self { command, timeout, input: None, stdin: None, collects_output: true, ends_with_parent: true }
     }
 
     /// Sends `input` to stdin, which then stays open until the tool exits.
     pub(crate) fn with_input(self, input: impl Into<Vec<u8>>) -> Self {
-        Self { input: Some(input.into()), ..self }
+        Self { input: Some(input.into()), ..self.with_stdin(Stdio::piped()) }
+    }
+
+    pub(crate) fn with_stdin(self, stdin: impl Into<Stdio>) -> Self {
+        Self { stdin: Some(stdin.into()), ..self }
     }
 
     pub(crate) fn without_output(self) -> Self {
@@ -140,7 +145,7 @@ impl<'a> Tool<'a> {
 
     fn spawn(&mut self) -> io::Result<Child> {
         let output = || if self.collects_output { Stdio::piped() } else { Stdio::null() };
-        let input = if self.input.is_some() { Stdio::piped() } else { Stdio::null() };
+        let input = self.stdin.take().unwrap_or_else(Stdio::null);
         self.command.stdin(input).stdout(output()).stderr(output());
 
         // The group also keeps Ctrl-C from ending a lookup that is needed to heal.

@@ -109,6 +109,8 @@ pub(crate) enum Outcome {
     },
     /// The service does not work a second time, even without a fault.
     StartsOnlyOnce(String),
+    /// drill could not end all processes and containers of the service.
+    NotStopped(String),
     /// The same for a service that runs and watches etcd again, so that its start script is not to blame.
     BrokenAfterRestart(String),
     /// In every start, the service has worked without contacting this failed member.
@@ -301,6 +303,7 @@ impl Outcome {
             Self::EtcdUnused { .. } => (Untested, "etcd-unused"),
             Self::ServiceDown { .. } => (Untested, "service-down"),
             Self::BrokenAfterRestart(_) => (Untested, "broken-after-restart"),
+            Self::NotStopped(_) => (Untested, "not-stopped"),
             Self::LongLease => (Untested, "long-lease"),
             Self::StartsOnlyOnce(_) => (Untested, "starts-only-once"),
             Self::CatchUpUnproven | Self::MissedFirstWrite => (Untested, "catch-up-unproven"),

@@ -157,6 +157,9 @@ impl Outcome {
             Self::StartsOnlyOnce(error) => summary("the service cannot be started twice")
                 .reason(format!("a second start without a fault did not work: {error}"))
                 .hint(RUN_TWICE),
+            Self::NotStopped(error) => summary("drill could not stop the service")
+                .reason(error.clone())
+                .hint("start the service directly, and not through sudo or a service manager"),
             Self::BrokenAfterRestart(error) => summary("broken after a restart")
                 .reason(format!("after a restart without a fault, the service watched etcd but did not work: {error}"))
                 .hint("at each start, read all keys, and drop those that were deleted while the service was down"),

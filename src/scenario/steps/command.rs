@@ -9,6 +9,7 @@ use super::stopwatch::Stopwatch;
 use crate::cleanup::guard::{CleanupAction, Guard};
 use crate::cleanup::job::Job;
 use crate::cleanup::step_processes::{self, Errors};
+use crate::lab;
 use crate::linux::file::reopen;
 use crate::linux::process::output;
 use crate::linux::process::output::unnamed_file;
@@ -56,6 +57,7 @@ impl StepCommand {
             Ok(match &ns {
                 Some(ns) => {
                     context.privilege.apply(shell);
+                    lab::unset_proxies_in(ns, shell);
                     ns.run_with_etc(|| shell.spawn())?
                 }
                 None => shell.spawn(),

@@ -5,10 +5,11 @@ source "$TESTS/kit/src/cluster.sh"
 
 install -m 755 "$TESTS"/../examples/agent/*.* "$TESTS/etcd/drills/variants.py" .
 
-# drill CODE ARGUMENT...
+# drill CODE ARGUMENT...: the proxy does not exist, so a command that uses it fails.
 drill() {
   local code=0
-  playdead drill --json "${@:2}" >drill.json 2>drill.log || code=$?
+  http_proxy=http://127.0.0.1:9 https_proxy=http://127.0.0.1:9 \
+    playdead drill --json "${@:2}" >drill.json 2>drill.log || code=$?
   [ "$code" = "$1" ] || fail "drill exits with $code instead of $1: $(cat drill.log drill.json)"
 }
 

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::{Result, bail};
+use nix::unistd::geteuid;
 
 use super::etcd_report::EtcdSummary;
 use super::run_and_report;
@@ -15,9 +16,12 @@ use crate::cli::args::{DrillArgs, TlsArgs};
 use crate::cli::commands::run::cancel_on_signals;
 use crate::cli::commands::run::dry_run::{self, Heading};
 use crate::cli::selection::Selection;
-use crate::cli::{child, out, privileges};
+use crate::cli::{child, out, privileges, sudo_drill};
 use crate::cluster::{Cluster, TlsFiles};
-use crate::drill::{self, DRILL_NAME, Drill, DrillKind, Etcd, EtcdOptions, RequestNamespace, Setup};
+use crate::drill::{
+    self, ContainerCommand, DRILL_NAME, Drill, DrillKind, EngineName, Etcd, EtcdOptions, Placement, RequestNamespace,
+    Setup,
+};
 use crate::error::Usage;
 use crate::fault::ProgramScope;
 use crate::id::ProcessId;
@@ -25,7 +29,7 @@ use crate::inject::NetnsSelector;
 use crate::lab;
 use crate::linux::process::privilege::Privilege;
 use crate::linux::remedy;
-use crate::linux::rights::{Capability, Rights};
+use crate::linux::rights::{Capability, Rights, has_no_new_privs};
 use crate::linux::thread::at_once;
 use crate::ops::{Credentials, Executor, TargetSelector, Targets};
 
@@ -39,6 +43,8 @@ enum Source<'a> {
 
 pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, json: bool) -> Result<ExitCode> {
     let source = choose_source(selection, args, &drill)?;
+    args.lab.check_forwards()?;
+    let container = find_container(args, &drill, source)?;
     place_service(&mut drill, source)?;
     let plans = args.plans(source == Source::PrivateLab)?;
     // The first kind defines which traffic drill observes.
@@ -49,27 +55,42 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
         bail!(Usage(format!("{} starts the service, so it needs a COMMAND", plan.name)));
     }
     drill.gate.has_only_starts = plans.iter().all(|plan| plan.starts_service());
-    let options = EtcdOptions {
+    let mut options = EtcdOptions {
         plans,
         setup: args.setup.clone(),
         always: args.always.clone(),
         when_alone: args.when_alone.clone(),
+        container: None,
+        job: 1,
     };
     drill.etcd = Some(options.clone());
     drill.check(&selection.cluster).map_err(Usage)?;
-    let privilege = child::privilege(args.user.as_deref(), args.privileged)?;
+    let mut privilege = child::privilege(args.user.as_deref(), args.privileged)?;
     if args.dry_run {
         let heading = Heading { title: DRILL_NAME, name: DRILL_NAME, seed: 0, nodes: &selection.cluster.names() };
         return dry_run::print(&heading, &drill::list_etcd_rounds(&drill)?, json);
     }
 
-    let has_own_user = args.privileged || args.user.is_some();
-    let needs_root = has_own_user || !matches!(source, Source::Url(_)) || !drill.selectors.is_empty();
-    if needs_root && !Rights::read()?.has(Capability::SysAdmin) {
+    if let Some(purpose) = need_for_root(args, &drill, source, container.as_ref())
+        && !Rights::read()?.has(Capability::SysAdmin)
+    {
+        if !geteuid().is_root() && !has_no_new_privs() {
+            return sudo_drill::run_as_root(purpose);
+        }
         let needed = remedy::requirement(Capability::SysAdmin);
-        let problem =
-            format!("--etcd needs {needed} for a private lab, a nodes file, a target, --user or --privileged");
-        bail!(remedy::denied(problem, Capability::SysAdmin));
+        bail!(remedy::denied(format!("--etcd needs {needed} for {purpose}"), Capability::SysAdmin));
+    }
+
+    if let Some(container) = container {
+        // Root's Podman needs its capabilities, and access to root's Docker is worth as much.
+        if privilege.user().is_none() && geteuid().is_root() {
+            privilege = Privilege::Kept;
+        }
+        options.container = Some(container.connect(privilege.user())?);
+        drill.etcd = Some(options.clone());
+    }
+    if drill.jobs > 1 && !args.lab.forward.is_empty() {
+        out::note("all jobs share the servers of --forward; use $PLAYDEAD_JOB to give each its own database");
     }
 
     // A signal must not end this process before it has removed the lab.
@@ -90,6 +111,33 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
         setups.push(set_up(job, etcd, executor, privilege.clone())?);
     }
     run_and_report(&drill, &setups, args, Some(summary), &cancel, json)
+}
+
+fn find_container(args: &DrillArgs, drill: &Drill, source: Source) -> Result<Option<ContainerCommand>> {
+    let command: Vec<_> = args.command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    let placement = Placement {
+        has_private_lab: source == Source::PrivateLab,
+        has_target: !drill.selectors.is_empty(),
+        has_several_jobs: drill.jobs > 1,
+    };
+    ContainerCommand::find(&command, args.engine, placement)
+}
+
+/// The part of this drill that a root session cannot provide, if any.
+fn need_for_root(
+    args: &DrillArgs,
+    drill: &Drill,
+    source: Source,
+    container: Option<&ContainerCommand>,
+) -> Option<&'static str> {
+    match source {
+        Source::PrivateLab => Some("a private lab"),
+        Source::Nodes => Some("a nodes file"),
+        Source::Url(_) if !drill.selectors.is_empty() => Some("a target"),
+        Source::Url(_) if args.privileged || args.user.is_some() => Some("--user or --privileged"),
+        Source::Url(_) if container.is_some_and(|container| container.engine == EngineName::Docker) => Some("Docker"),
+        Source::Url(_) => None,
+    }
 }
 
 fn set_up(mut drill: Drill, etcd: Etcd, executor: Executor, privilege: Privilege) -> Result<Setup> {

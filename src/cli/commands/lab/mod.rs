@@ -96,7 +96,10 @@ fn run_status(lab: Option<&str>, json: bool) -> Result<ExitCode> {
 /// need no forwarding.
 fn exec(node: &Node, command: &[String]) -> Result<ExitCode> {
     let [program, arguments @ ..] = command else { bail!("lab exec needs a command after --") };
-    let failed = node.namespace()?.run_with_etc(|| Command::new(program).args(arguments).exec())?;
+    let ns = node.namespace()?;
+    let mut command = Command::new(program);
+    lab::unset_proxies_in(&ns, command.args(arguments));
+    let failed = ns.run_with_etc(|| command.exec())?;
     let (code, why) = match failed.kind() {
         ErrorKind::NotFound => (NOT_FOUND, "command not found".to_owned()),
         _ => (NOT_EXECUTABLE, failed.to_string()),

@@ -5,16 +5,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Error, Result, anyhow, bail};
 
 use super::{MAX_ATTEMPTS, State};
-use crate::drill::client::{Check, Client, Messages, Overlap};
+use crate::drill::client::{Check, Client, Messages, Overlap, RunningService, WatchedService};
 use crate::drill::context::RoundContext;
 use crate::drill::etcd::{Etcd, History};
 use crate::drill::round::{Execution, Shared};
-use crate::drill::spec::{Drill, Round};
+use crate::drill::spec::{Round, scope_of_current_thread};
 use crate::error;
-use crate::fault::ProgramScope;
-use crate::id::ProcessId;
-use crate::linux::process::table::ProcessTable;
-use crate::linux::process::{Stat, cgroup};
 use crate::record::outcome::CheckKind;
 use crate::record::{EtcdRound, RoundReport};
 
@@ -25,8 +21,9 @@ const EMPTY_REVISION: i64 = 1;
 
 pub(super) fn start_client(round: &Round, context: &RoundContext, shared: &Shared, etcd: &Etcd) -> Result<Client> {
     let drill = round.drill;
+    let service = RunningService::prepare(context, &scope_of_current_thread())?;
     let observer = round.observe(context, round.plan_example(context, shared)?)?;
-    let mut client = Client::new(context, drill, drill.judge, observer)?;
+    let mut client = Client::new(context, drill, drill.judge, service, observer)?;
     client.log().messages = Some(Messages::default());
 
     let limit = drill.limits.notice.unwrap_or(drill.down);
@@ -43,25 +40,8 @@ pub(super) fn start_client(round: &Round, context: &RoundContext, shared: &Share
         let text = "the target shares its network with playdead or a member; name the service with --scope pid:PID";
         bail!(error::Usage(text.into()));
     }
-    client.main_process = oldest(&running_processes(context, drill)?);
+    client.watched = WatchedService::find(&context.setup.executor.cluster, drill)?;
     Ok(client)
-}
-
-/// The processes of a service that drill has not started.
-fn running_processes(context: &RoundContext, drill: &Drill) -> Result<Vec<ProcessId>> {
-    match (&drill.request.scope, drill.selectors.first()) {
-        (Some(ProgramScope::Pid(pid)), _) => Ok(vec![*pid]),
-        (Some(ProgramScope::Unit(unit)), _) => cgroup::processes_of(unit),
-        (None, Some(target)) => {
-            let namespace = target.open(&context.setup.executor.cluster)?.ns.id()?;
-            Ok(ProcessTable::default().in_netns(namespace))
-        }
-        (Some(ProgramScope::Command(_)), _) | (None, None) => Ok(Vec::new()),
-    }
-}
-
-fn oldest(pids: &[ProcessId]) -> Option<(ProcessId, Stat)> {
-    pids.iter().filter_map(|pid| Some((*pid, Stat::of(*pid)?))).min_by_key(|(pid, stat)| (stat.started, *pid))
 }
 
 impl State<'_> {
@@ -71,7 +51,7 @@ impl State<'_> {
     }
 
     pub(super) fn without_fault(&mut self, mut execution: Execution) -> Result<RoundReport> {
-        let mut report = self.observe(&mut execution).map_err(|error| execution.add_last_line(error));
+        let mut report = self.observe(&mut execution).map_err(|error| execution.explain(self.etcd, error));
         // A script that discards its errors hides that its flags conflict with the variables.
         if let Err(first) = &report
             && !execution.context.cancel.is_cancelled()
@@ -141,7 +121,7 @@ impl State<'_> {
 }
 
 impl Execution<'_> {
-    fn add_last_line(&self, error: Error) -> Error {
+    fn explain(&self, etcd: &Etcd, error: Error) -> Error {
         if self.context.cancel.is_cancelled() || error::is_of::<error::Missing>(&error) {
             return error;
         }
@@ -151,6 +131,9 @@ impl Execution<'_> {
             && !text.contains(&line)
         {
             text = format!("{text}; the service's last line: {line}");
+        }
+        if let Some(cause) = self.diagnose(etcd, &text) {
+            text = format!("{text}; {cause}");
         }
         if !self.context.record.is_saved() {
             text.push_str("; --out DIR saves all output");

@@ -7,6 +7,7 @@
 
 mod baseline;
 mod checks;
+mod diagnosis;
 mod history;
 mod missed_write;
 mod starts;
@@ -232,7 +233,7 @@ impl Turn<'_, '_> {
         let has_not_recovered = report.packets.is_some() && report.recovery_ms.is_none();
         self.state.service = match details.outcome {
             Outcome::ServiceDown { .. } => Condition::Lost(Box::new(Outcome::NotRun)),
-            Outcome::StartsOnlyOnce(_) | Outcome::BrokenAfterRestart(_) => {
+            Outcome::StartsOnlyOnce(_) | Outcome::NotStopped(_) | Outcome::BrokenAfterRestart(_) => {
                 Condition::Lost(Box::new(details.outcome.clone()))
             }
             Outcome::NotStaged(_)

@@ -31,7 +31,7 @@ impl Turn<'_, '_> {
         self.execution.phase("restarting the service without a fault");
         self.stop_service()?;
         if self.is_old_run_alive()? {
-            return Err(Outcome::StartsOnlyOnce("a process of the first run still uses etcd".into()).into());
+            return Err(Outcome::NotStopped("a process of the first run still uses etcd".into()).into());
         }
 
         // A request from before the start may wait in vain.
@@ -70,7 +70,7 @@ impl Turn<'_, '_> {
 
     /// The service's leases end too, so that the next run does not wait for its own lock.
     pub(super) fn stop_service(&mut self) -> Result<(), Stop> {
-        self.execution.client.stop()?;
+        self.execution.client.stop().map_err(|error| Outcome::NotStopped(format!("{error:#}")))?;
         self.state.usage.forget_before(&self.state.etcd.names(), Instant::now());
         self.state.left.clear();
         if self.state.etcd.is_private() {

@@ -14,7 +14,7 @@ use crate::drill::judge::etcd::are_leases_renewed;
 use crate::drill::round::Execution;
 use crate::drill::spec::{Effect, Round, Step};
 use crate::fault::{FaultRequest, FlapSchedule, Kind, Lifetime, PartitionRequest, PeerSpec, Ports};
-use crate::inject::{Sockets, apply_flap};
+use crate::inject::{NetnsSelector, Sockets, apply_flap};
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
 use crate::linux::thread::start_in;
@@ -114,8 +114,7 @@ impl Turn<'_, '_> {
             Step::Fault(kind) | Step::Flap(kind) | Step::StartUnder(kind) => {
                 let mut faults = Round { kind: Some(kind), ..*self.execution.round }.faults();
                 let example = faults.pop().context("internal error: the round has no fault")?;
-                let request = FaultRequest { peers: etcd.peers_of(victims).into(), ..example };
-                Subject::Fault { request, selectors: drill.selectors.clone(), seed: 0 }
+                self.fault_on_service(FaultRequest { peers: etcd.peers_of(victims).into(), ..example })
             }
             // A partition between the hosts would also cut the service off from the members on the other side.
             Step::Isolate if self.shares_host_with_service(&etcd.names())? => {
@@ -139,6 +138,17 @@ impl Turn<'_, '_> {
             _ => return Ok(None),
         };
         Ok(Some(subject))
+    }
+
+    /// Rules in a container end with its namespace. If the container may restart, they go on its host instead.
+    fn fault_on_service(&self, mut request: FaultRequest) -> Subject {
+        let drill = self.execution.drill;
+        let container = &self.execution.client.watched;
+        if !(drill.limits.allows_restart && container.is_bridged) {
+            return Subject::Fault { request, selectors: drill.selectors.clone(), seed: 0 };
+        }
+        request.with = container.addresses.iter().filter_map(|address| address.to_string().parse().ok()).collect();
+        Subject::Fault { request, selectors: vec![TargetSelector::Namespace(NetnsSelector::Here)], seed: 0 }
     }
 
     fn dead_host_on(&self, victims: &[String], peers: Vec<PeerSpec>) -> Subject {

@@ -10,6 +10,7 @@ use super::{Executed, Stop, Turn, is_harmless_miss};
 use crate::drill::judge::FaultHistory;
 use crate::drill::judge::etcd::{BeforeFailure, Observations, Recording};
 use crate::drill::spec::{Demand, DrillKind, Effect, Step, Victims};
+use crate::inject::Cause;
 use crate::record::{RoundReport, RoundResult};
 
 /// Limits how often the judge is asked.
@@ -191,6 +192,9 @@ impl Turn<'_, '_> {
         }
         if round.effect.is_real() {
             self.state.disturbed = Instant::now();
+        } else if self.execution.client.log().has_new_address {
+            let text = "the container restarted with another address; give it a fixed one";
+            round.fault.evidence.early_ends.insert(Cause::Restarted.with(text));
         }
         self.state.usage.forget_before(victims, Instant::now());
         Ok(())

@@ -207,7 +207,7 @@ impl Turn<'_, '_> {
         }
         let excepted = self.execution.drill.request.except.iter().filter_map(|peer| peer.text.parse().ok());
         Ok(BeforeFailure {
-            excepted: excepted.filter(|server| etcd.name_at(*server).is_none()).collect(),
+            excepted: excepted.filter(|server| etcd.name_at(*server).is_none()).chain(etcd.forwarded()).collect(),
             failing: etcd.endpoints_of(&affected),
             unused: etcd.endpoints_of(&unused),
             avoided: self.state.left.keys().filter(|member| unused.contains(member)).cloned().collect(),

@@ -37,6 +37,16 @@ pub fn is_scope(cgroup: &Cgroup) -> bool {
     cgroup.name().starts_with(PREFIX)
 }
 
+/// The name of the cgroup under which an engine starts the containers of the scope whose cgroup has this name. In the
+/// name of a slice, systemd would take each dash for a level.
+pub(crate) fn container_parent_name(scope: &str) -> String {
+    scope.replace('-', "_")
+}
+
+pub(crate) fn is_container_parent(cgroup: &Cgroup, scope: &str) -> bool {
+    cgroup.name().trim_end_matches(".slice") == container_parent_name(scope)
+}
+
 /// A cgroup that no other playdead process removes while this value exists.
 pub struct LockedCgroup {
     pub cgroup: Cgroup,

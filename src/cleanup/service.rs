@@ -1,0 +1,123 @@
+//! Finds, freezes and stops a service that drill has started, also from the guard.
+//!
+//! A process can change its session and its environment, and a container inherits neither. So the service is whatever
+//! runs in the cgroups that drill has created for it.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use nix::sys::signal::{Signal, kill};
+use serde::{Deserialize, Serialize};
+
+use super::timeouts::{KILL_TIMEOUT, TERM_GRACE_PERIOD};
+use crate::id::ProcessId;
+use crate::linux::container::launch::{ContainerGroup, is_engine_process};
+use crate::linux::process::Stat;
+use crate::linux::process::cgroup::Cgroup;
+use crate::linux::process::cgroup::scope::is_container_parent;
+use crate::linux::process::child::poll_until;
+
+/// How long `docker run` and Podman's processes get to remove their container after it has exited.
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ServiceId {
+    /// The name of the cgroup in which its command starts.
+    pub(crate) cgroup: String,
+    pub(crate) containers: Option<ContainerGroup>,
+}
+
+impl ServiceId {
+    pub(crate) fn cgroups(&self) -> ServiceCgroups {
+        let mut cgroups = Cgroup::root().map(|root| root.descendants()).unwrap_or_default();
+        cgroups.retain(|cgroup| cgroup.name() == self.cgroup || is_container_parent(cgroup, &self.cgroup));
+        ServiceCgroups(cgroups)
+    }
+
+    /// Fails unless all of its processes and containers are gone.
+    pub(crate) fn stop(&self) -> Result<()> {
+        self.cgroups().end_processes()?;
+        self.containers.as_ref().map_or(Ok(()), ContainerGroup::remove_service)
+    }
+
+    /// Stops the service, and removes what was created for its containers.
+    pub(crate) fn remove(&self) -> Result<()> {
+        let ended = self.cgroups().end_processes();
+        let removed = self.containers.as_ref().map_or(Ok(()), ContainerGroup::remove_all);
+        ended.and(removed)
+    }
+}
+
+pub(crate) struct ServiceCgroups(Vec<Cgroup>);
+
+impl ServiceCgroups {
+    fn processes(&self) -> Result<Vec<ProcessId>> {
+        let mut pids = Vec::new();
+        for cgroup in &self.0 {
+            pids.extend(cgroup.members()?);
+        }
+        // A signal to PID 0 would go to playdead's own process group.
+        pids.retain(|pid| *pid != ProcessId::NONE);
+        Ok(pids)
+    }
+
+    /// The processes other than those of the container engine.
+    pub(crate) fn workload(&self) -> Result<Vec<ProcessId>> {
+        let mut pids = self.processes()?;
+        pids.retain(|pid| !is_engine_process(*pid));
+        Ok(pids)
+    }
+
+    /// Unlike SIGSTOP, this is invisible to the processes and their parents. Needs root.
+    pub(crate) fn set_frozen(&self, is_frozen: bool) -> Result<()> {
+        for cgroup in &self.0 {
+            let file = cgroup.directory().join("cgroup.freeze");
+            let value = if is_frozen { "1" } else { "0" };
+            fs::write(&file, value).with_context(|| format!("cannot write {}", file.display()))?;
+        }
+        Ok(())
+    }
+
+    /// The engine's processes end last. If they were killed, their container would stay listed and keep its name.
+    fn end_processes(&self) -> Result<()> {
+        self.terminate_workload()?;
+        poll_until(Instant::now() + TERM_GRACE_PERIOD, || self.is_empty());
+        self.kill_until_empty(Self::workload, ENGINE_TIMEOUT);
+        self.kill_until_empty(Self::processes, KILL_TIMEOUT);
+
+        if let Some(&pid) = self.processes()?.first() {
+            let name = Stat::of(pid).map(|stat| stat.name).unwrap_or_default();
+            bail!("cannot end process {pid} ({name}) of the service");
+        }
+        Ok(())
+    }
+
+    /// While they are frozen, a supervisor cannot replace a worker before it has its own signal. Without the privileges
+    /// for that, the replacement gets only SIGKILL.
+    fn terminate_workload(&self) -> Result<()> {
+        let _ = self.set_frozen(true);
+        let workload = self.workload();
+        for &pid in workload.iter().flatten() {
+            let _ = kill(pid.into(), Signal::SIGTERM);
+            // A stopped process handles SIGTERM only after SIGCONT.
+            let _ = kill(pid.into(), Signal::SIGCONT);
+        }
+        let _ = self.set_frozen(false);
+        workload.map(drop)
+    }
+
+    /// Repeats the signal, because a process can fork, and the engine may still be starting a container.
+    fn kill_until_empty(&self, list: fn(&Self) -> Result<Vec<ProcessId>>, timeout: Duration) {
+        poll_until(Instant::now() + timeout, || {
+            for pid in list(self).unwrap_or_default() {
+                let _ = kill(pid.into(), Signal::SIGKILL);
+            }
+            self.is_empty()
+        });
+    }
+
+    fn is_empty(&self) -> bool {
+        self.processes().is_ok_and(|pids| pids.is_empty())
+    }
+}

@@ -1,0 +1,125 @@
+//! One copy of the client or service that drill starts, whether it is a process or a container.
+//!
+//! It does not judge, and does not decide when to start. Copies differ only in their scopes.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+
+use super::log::Printed;
+use super::process::{Launcher, Party, Process};
+use super::tls_variables::TlsVariables;
+use crate::cleanup::guard::{CleanupAction, Guard};
+use crate::cleanup::service::ServiceId;
+use crate::drill::container::{OPTIONS_WITHOUT_ENGINE, sharing_options};
+use crate::drill::context::RoundContext;
+use crate::drill::spec::Stream;
+use crate::fault::ProgramScope;
+use crate::inject::Program;
+use crate::linux::container::launch::ContainerGroup;
+use crate::linux::process::cgroup::scope::container_parent_name;
+
+/// Dropping it removes its processes and containers.
+pub(in crate::drill) struct RunningService {
+    /// For the shell.
+    pub(super) command: String,
+    /// `None` without `--etcd`, where the requests share the client's cgroup. The client is then its process group.
+    id: Option<ServiceId>,
+    /// The value of `$PLAYDEAD_CONTAINER_OPTIONS` for each party.
+    pub(super) container_options: BTreeMap<Party, String>,
+    run: Option<Process>,
+    guard: Guard,
+}
+
+impl RunningService {
+    /// `None` without a COMMAND. Call this before preparing a fault or an observer for `scope`, which would otherwise
+    /// miss the cgroup of the containers.
+    pub(in crate::drill) fn prepare(context: &RoundContext, scope: &ProgramScope) -> Result<Option<Self>> {
+        let setup = context.setup;
+        let Some(command) = &setup.drill.command else { return Ok(None) };
+        let mut service = Self {
+            command: format!("exec {command}"),
+            id: None,
+            container_options: BTreeMap::new(),
+            run: None,
+            guard: context.guard.clone(),
+        };
+        let Some(etcd) = &setup.etcd else { return Ok(Some(service)) };
+
+        let cgroup = Program::cgroup_name(scope)?;
+        let Some(container) = setup.drill.container() else {
+            service.register(ServiceId { cgroup, containers: None })?;
+            service.container_options =
+                [Party::Client, Party::Check].map(|party| (party, OPTIONS_WITHOUT_ENGINE.into())).into();
+            return Ok(Some(service));
+        };
+        let group = ContainerGroup { engine: container.engine.clone(), name: container_parent_name(&cgroup) };
+        service.register(ServiceId { cgroup, containers: Some(group.clone()) })?;
+        let options = group.create(etcd.service_network())?;
+
+        let mut variables = setup.script_template().env;
+        variables.extend(TlsVariables::new(etcd.tls_variables()).of(command));
+        let for_checks = [options.common, sharing_options(&variables)].concat();
+        let for_service = [for_checks.clone(), options.service].concat();
+        if let Some(command) = container.command_with(&for_service)? {
+            service.command = format!("exec {command}");
+        }
+        service.container_options =
+            [(Party::Client, for_service.join(" ")), (Party::Check, for_checks.join(" "))].into();
+        Ok(Some(service))
+    }
+
+    fn register(&mut self, id: ServiceId) -> Result<()> {
+        self.id = Some(id.clone());
+        self.guard.add(CleanupAction::RemoveService(id))
+    }
+
+    /// Returns the time of the start.
+    pub(super) fn start(
+        &mut self,
+        launcher: &mut Launcher,
+        on_line: impl FnMut(Stream, &str, bool) + Send + 'static,
+    ) -> Result<Instant> {
+        let process = launcher.spawn(&self.command, Party::Client, on_line)?;
+        Ok(self.run.insert(process).started())
+    }
+
+    /// From [`start`](Self::start) until [`finish_run`](Self::finish_run) or [`stop`](Self::stop).
+    pub(super) fn current_run(&self) -> Option<&Process> {
+        self.run.as_ref()
+    }
+
+    /// The exit code of the command, if it has exited.
+    pub(super) fn exit(&mut self) -> Result<Option<u8>> {
+        self.run.as_mut().map_or(Ok(None), Process::exit)
+    }
+
+    /// After an exit, ends the rest of the command's process group. That includes its containers, but not its daemons.
+    pub(super) fn finish_run(&mut self) -> Result<Printed> {
+        if let Some(id @ ServiceId { containers: Some(_), .. }) = &self.id
+            && !id.cgroups().workload()?.is_empty()
+        {
+            id.stop()?;
+        }
+        self.run.take().context("internal error: the service is not running")?.end()
+    }
+
+    /// Fails unless all of its processes and containers are gone. Returns the output of the run, if there was one.
+    pub(super) fn stop(&mut self) -> Result<Option<Printed>> {
+        let stopped = self.id.as_ref().map_or(Ok(()), ServiceId::stop);
+        let printed = self.run.take().map(Process::end).transpose();
+        stopped.and(printed)
+    }
+}
+
+impl Drop for RunningService {
+    /// After an error, the guard tries again and reports it.
+    fn drop(&mut self) {
+        if let Some(id) = self.id.take()
+            && id.remove().is_ok()
+        {
+            let _ = self.guard.done(&CleanupAction::RemoveService(id));
+        }
+    }
+}

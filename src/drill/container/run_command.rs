@@ -1,0 +1,217 @@
+//! Parses `docker run` and `podman run` far enough to refuse the options that cannot work in a drill.
+//!
+//! The options end at the image, so the parser must know which of them take a value. An unknown one is assumed to.
+
+use super::{EngineName, Placement};
+use crate::error::Usage;
+
+const LONG_SWITCHES: &str = "detach disable-content-trust env-host help http-proxy init interactive no-healthcheck \
+    no-hostname no-hosts oom-kill-disable passwd privileged publish-all quiet read-only read-only-tmpfs replace rm rmi \
+    rootfs sig-proxy tls-verify tty unsetenv-all use-api-socket";
+const SHORT_SWITCHES: &str = "diPqt";
+/// They use containers whose network and cgroup are already decided.
+const OTHER_SUBCOMMANDS: [&str; 4] = ["compose", "start", "exec", "attach"];
+const USE_RUNNING_CONTAINER: &str =
+    "or start the container yourself, and test it on your own cluster with --container NAME";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct RunCommand {
+    pub(super) engine: EngineName,
+    /// The program and its global options.
+    pub(super) engine_words: Vec<String>,
+    /// What follows `run`, without the options that drill sets.
+    arguments: Vec<String>,
+}
+
+struct RunOption {
+    /// With its dashes.
+    name: String,
+    value: String,
+}
+
+impl RunCommand {
+    /// `None` for any other command.
+    pub(super) fn parse(command: &[String], placement: Placement) -> Result<Option<Self>, Usage> {
+        let Some(engine) = find_engine(command)? else { return Ok(None) };
+        let is_subcommand = |word: &String| word == "run" || OTHER_SUBCOMMANDS.contains(&word.as_str());
+        let Some(position) = command.iter().position(is_subcommand) else { return Ok(None) };
+        match (command[position].as_str(), engine) {
+            ("run", _) => {}
+            // Rootless Podman can keep such a container in the service's namespace and cgroup.
+            (_, EngineName::Podman) => return Ok(None),
+            (other, EngineName::Docker) => return Err(refuse_subcommand(other)),
+        }
+
+        let mut engine_words = command[..position].to_vec();
+        engine_words.pop_if(|word| word == "container");
+
+        let mut options = Vec::new();
+        let mut arguments = Vec::new();
+        let mut rest = &command[position + 1..];
+        while rest.first().is_some_and(|word| word.starts_with('-') && word != "--") {
+            let (words, later) = rest.split_at(read_option(rest, &mut options).min(rest.len()));
+            if !options.last().is_some_and(RunOption::is_set_by_drill) {
+                arguments.extend_from_slice(words);
+            }
+            rest = later;
+        }
+        arguments.extend_from_slice(rest);
+
+        check_options(&options, engine, placement)?;
+        Ok(Some(Self { engine, engine_words, arguments }))
+    }
+
+    /// The user's options come last, so that their variables win.
+    pub(super) fn with_options(&self, options: &[String]) -> Vec<String> {
+        [&self.engine_words[..], &["run".into()], options, &self.arguments].concat()
+    }
+}
+
+fn find_engine(command: &[String]) -> Result<Option<EngineName>, Usage> {
+    let is_prefix = |word: &&String| *word == "env" || *word == "sudo" || word.starts_with('-') || word.contains('=');
+    let Some(program) = command.iter().find(|word| !is_prefix(word)) else { return Ok(None) };
+    if program == "docker-compose" {
+        return Err(refuse_subcommand("compose"));
+    }
+    let engine = EngineName::of_program(program);
+    if engine.is_some() && command[0] == "sudo" {
+        return Err(Usage(format!("remove sudo from COMMAND; to run {program} as root, give drill --privileged")));
+    }
+    Ok(engine)
+}
+
+fn refuse_subcommand(name: &str) -> Usage {
+    Usage(format!("`docker {name}` would run outside the drill; use `docker run`, {USE_RUNNING_CONTAINER}"))
+}
+
+/// Adds the options in the first word, such as the three of `-itp 80:80`. Returns the number of words that they take.
+fn read_option(words: &[String], options: &mut Vec<RunOption>) -> usize {
+    let word = &words[0];
+    let next = words.get(1).cloned().unwrap_or_default();
+    if let Some(long) = word.strip_prefix("--") {
+        if let Some((name, value)) = word.split_once('=') {
+            options.push(RunOption { name: name.into(), value: value.into() });
+            return 1;
+        }
+        if LONG_SWITCHES.split(' ').any(|switch| switch == long) {
+            options.push(RunOption { name: word.clone(), value: String::new() });
+            return 1;
+        }
+        options.push(RunOption { name: word.clone(), value: next });
+        return 2;
+    }
+
+    let mut letters = word[1..].chars();
+    while let Some(letter) = letters.next() {
+        let name = format!("-{letter}");
+        let attached = letters.as_str();
+        if SHORT_SWITCHES.contains(letter) && !attached.starts_with('=') {
+            options.push(RunOption { name, value: String::new() });
+        } else if attached.is_empty() {
+            options.push(RunOption { name, value: next });
+            return 2;
+        } else {
+            options.push(RunOption { name, value: attached.trim_start_matches('=').into() });
+            break;
+        }
+    }
+    1
+}
+
+fn check_options(options: &[RunOption], engine: EngineName, placement: Placement) -> Result<(), Usage> {
+    let active: Vec<_> = options.iter().filter(|option| option.value != "false").collect();
+    let has_terminal = active.iter().any(|option| option.name == "-t" || option.name == "--tty");
+    let has_host_network = active.iter().any(|option| option.is_network() && option.value == "host");
+    let is_docker = engine == EngineName::Docker;
+    let has_holder = is_docker && placement.has_private_lab;
+    // Beside an explicit `--network host`, the user already expects the engine to ignore published ports.
+    let expects_ports = has_holder || !has_host_network;
+
+    for option @ RunOption { name, value } in active {
+        let advice = match name.as_str() {
+            "-d" | "--detach" => "remove it, because the service must stay in the foreground",
+            "-i" | "--interactive" if is_docker && has_terminal => "remove it, because the service gets no input",
+            "-p" | "--publish" | "-P" | "--publish-all" | "--expose" if expects_ports => {
+                "remove it, and send the request to the container's own port on 127.0.0.1"
+            }
+            "--restart" if value != "no" => "remove it, and give drill --allow-restart",
+            "--pull" if value != "never" && value != "missing" => "remove it, and pull the image before the drill",
+            "--name" if placement.has_several_jobs => "remove either it or --jobs, which runs several containers",
+            "--cidfile" | "--rmi" => "remove it, because drill starts the container several times",
+            "--cgroup-parent" => "remove it, because drill identifies the service by its own cgroup",
+            "-h" | "--hostname" if has_holder => "remove it; the container gets this host's name",
+            "--add-host" | "--dns" | "--dns-search" | "--dns-option" if has_holder => network_advice(placement),
+            "--link" | "--pod" | "--ip" | "--ip6" | "--mac-address" | "--network-alias" => network_advice(placement),
+            _ if option.is_network() && value != "host" => network_advice(placement),
+            _ => continue,
+        };
+        return Err(Usage(format!("`{} run {name}` cannot work in a drill; {advice}", engine.program())));
+    }
+    Ok(())
+}
+
+fn network_advice(placement: Placement) -> &'static str {
+    if placement.has_private_lab {
+        "remove it, and reach other servers on 127.0.0.1 with drill's --forward PORT"
+    } else {
+        "remove it to use this host's network, or start the container yourself and give drill --container NAME"
+    }
+}
+
+impl RunOption {
+    fn is_set_by_drill(&self) -> bool {
+        self.is_network() || self.name == "--pull"
+    }
+
+    fn is_network(&self) -> bool {
+        self.name == "--network" || self.name == "--net"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(line: &str) -> Result<Option<RunCommand>, Usage> {
+        let placement = Placement { has_private_lab: true, has_target: false, has_several_jobs: true };
+        RunCommand::parse(&shlex::split(line).unwrap(), placement)
+    }
+
+    #[test]
+    fn drills_options_follow_run_and_replace_the_host_network() {
+        for (line, expected) in [
+            ("docker run --rm -e A app -d -p 1 --net x", "docker run OURS --rm -e A app -d -p 1 --net x"),
+            ("/bin/docker -c ci container run -tePATH=d app", "/bin/docker -c ci run OURS -tePATH=d app"),
+            ("env A=1 podman run --network host -itp 1:1 app", "env A=1 podman run OURS -itp 1:1 app"),
+            ("docker run --net=host --init app -d", "docker run OURS --init app -d"),
+            ("docker run -d=false --restart no --pull missing a", "docker run OURS -d=false --restart no a"),
+            ("docker run --label -d -e", "docker run OURS --label -d -e"),
+        ] {
+            assert_eq!(parse(line).unwrap().unwrap().with_options(&["OURS".into()]).join(" "), expected);
+        }
+        for line in ["./service docker run", "cargo run", "env", "sudo ./service", "podman start -a app"] {
+            assert_eq!(parse(line).unwrap(), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_says_what_to_write_instead() {
+        for (line, advice) in [
+            ("docker run -td app", "foreground"),
+            ("podman run --rm --detach=true app", "foreground"),
+            ("docker run -it app", "no input"),
+            ("docker run -e A -p8000:80 app", "127.0.0.1"),
+            ("podman run --publish 8000:80 app", "127.0.0.1"),
+            ("docker run --network backend app", "--forward"),
+            ("docker run --add-host=db:host-gateway app", "--forward"),
+            ("docker run --restart=always app", "--allow-restart"),
+            ("docker run --pull always app", "before the drill"),
+            ("podman run --name app app", "--jobs"),
+            ("sudo -E docker run app", "--privileged"),
+            ("docker compose run app", "--container"),
+            ("docker-compose up", "--container"),
+        ] {
+            assert!(parse(line).unwrap_err().0.contains(advice), "{line}");
+        }
+    }
+}

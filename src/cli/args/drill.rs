@@ -25,7 +25,7 @@ const CLIENT: &str = "Client";
 const FILTERS: &str = "Traffic filters";
 
 const EXAMPLES: &str = "Examples:
-  sudo playdead drill --etcd --jobs 4 --every 500ms --request ./works.sh -- ./service
+  playdead drill --etcd --jobs 4 --every 500ms --request ./works.sh -- ./service
   playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client
   playdead drill db1:5432 --request http://localhost:8000/orders --strict -- ./app";
 
@@ -168,9 +168,12 @@ pub(crate) struct DrillArgs {
     /// Test a service against the loss of etcd, in a private lab or at URL.
     ///
     /// Without URL, drill starts three members, runs COMMAND beside them, and removes them when it exits. This needs
-    /// sudo and an installed etcd. COMMAND has its own loopback, and no route to this host or the internet.
-    /// In this lab, hung-process really stops the member, and a round is UNTESTED if watches or keys with a lease stay
-    /// missing.
+    /// full sudo access and an installed etcd. COMMAND has its own loopback, and reaches other servers only through
+    /// --forward. In this lab, hung-process really stops the member, and a round is UNTESTED if watches or keys with a
+    /// lease stay missing.
+    ///
+    /// If COMMAND is `docker run` or `podman run`, drill gives the container its network, variables and files. Build or
+    /// pull the image first. The request runs on this host, and reaches the container's own port on 127.0.0.1.
     ///
     /// To use your own cluster, give `--etcd=etcd://HOST:2379`, or add --nodes, --compose or --kube. no-quorum and
     /// election need nodes for at least three members, and all-restart really kills them. Instead of COMMAND, you can
@@ -213,7 +216,11 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
     #[arg(conflicts_with = "peers")]
     pub(crate) when_alone: Option<String>,
-    /// Container engine to which a start script passes `$PLAYDEAD_CONTAINER_OPTIONS`.
+    /// Container engine of a start script.
+    ///
+    /// A script starts an image with `exec docker run $PLAYDEAD_CONTAINER_OPTIONS IMAGE`, without quotes. drill finds
+    /// the engine by reading COMMAND and the script that it names. Use this option if the call is elsewhere, such as in
+    /// a Makefile or a second script.
     #[arg(long, value_enum, ignore_case = true, requires_all = ["etcd", "command"], help_heading = ETCD)]
     #[arg(conflicts_with = "peers", hide_short_help = true)]
     pub(crate) engine: Option<EngineName>,
@@ -271,7 +278,8 @@ pub(crate) struct DrillArgs {
     pub(crate) timeout: Option<Duration>,
     /// Run COMMAND as this user, without capabilities.
     ///
-    /// Start playdead with sudo to use this option. By default, COMMAND runs as the user who invoked sudo or playdead.
+    /// By default, COMMAND runs as the user who invoked sudo or playdead. With this option or --privileged, it does not
+    /// get your PATH and variables. Without --etcd, both options need a sudo prefix.
     #[arg(long, value_name = "USER", help_heading = CLIENT, hide_short_help = true)]
     pub(crate) user: Option<String>,
     /// Run COMMAND with playdead's privileges.
@@ -291,7 +299,9 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "ADDR[:PORT]", num_args = 1.., value_parser = ListParser(parse_peers))]
     #[arg(help_heading = FILTERS, hide_short_help = true)]
     except: Vec<List<PeerSpec>>,
-    /// Ports that the server connects to, if playdead cannot detect them (dead-process and hung-process).
+    /// Ports that the server connects to, if playdead cannot detect them.
+    ///
+    /// Applies to dead-process and hung-process.
     #[arg(long, value_name = "PORT", num_args = 1.., value_parser = ListParser(parse_list::<Ports>))]
     #[arg(help_heading = FILTERS, hide_short_help = true)]
     connects_to: Option<Vec<List<Ports>>>,

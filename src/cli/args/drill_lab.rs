@@ -14,11 +14,17 @@ pub(super) const ETCD: &str = "Loss of etcd";
 // command lines may have `--etcd-binary` beside a peer.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DrillLabArgs {
-    /// Relay this TCP port of the service's loopback to this host.
-    #[arg(long, value_name = "[LOCAL:HOST:]PORT", value_delimiter = ',', requires = "etcd", help_heading = ETCD)]
+    /// Let the service reach this port of the host, or LOCAL:HOST:PORT.
+    ///
+    /// drill relays the TCP port from the service's loopback in the private lab to this host's loopback. With
+    /// 5433:db1:5432, the service reaches db1:5432 at 127.0.0.1:5433. Repeat the option, or separate ports with commas.
+    ///
+    /// The server must accept connections when drill starts, and no fault affects it. All jobs share it, so use
+    /// `$PLAYDEAD_JOB`, which counts from 1, to give each job its own database.
+    #[arg(long, value_name = "PORT", value_delimiter = ',', requires = "etcd", help_heading = ETCD)]
     #[arg(conflicts_with = "peers", hide_short_help = true)]
     pub(crate) forward: Vec<Forward>,
-    /// etcd executable for the private lab [default: etcd from sudo's PATH].
+    /// etcd executable for the private lab [default: the system's etcd].
     #[arg(long, value_name = "PATH", requires = "etcd", help_heading = ETCD, hide_short_help = true)]
     etcd_binary: Option<PathBuf>,
     /// Make the private lab require TLS and a client certificate.

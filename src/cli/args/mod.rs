@@ -284,10 +284,12 @@ Examples:
     /// Test how a client copes with each kind of failure.
     ///
     /// drill runs COMMAND once without a fault, and then once per failure. Each round starts the client, waits until it
-    /// works, injects the fault, heals it after --down, and waits until it works again.
+    /// works, injects the fault, heals it after --down, and waits until it works again. drill calls sudo itself,
+    /// and runs COMMAND with your user, PATH and environment.
     ///
     /// With --etcd, drill needs no PEER. It starts a private cluster, and tests a service against the loss of a member,
-    /// of the quorum and of all members. Run that with sudo.
+    /// of the quorum and of all members. COMMAND may be `docker run IMAGE` or `podman run IMAGE`. In a start script,
+    /// write `docker run $PLAYDEAD_CONTAINER_OPTIONS IMAGE`.
     ///
     /// A long-running client prints a line per operation. By default, a line on stdout is a success and a line on
     /// stderr is an error. Its stdout is a terminal, so most programs flush each line. If it exits under a fault, it is
@@ -299,10 +301,7 @@ Examples:
     /// drill also watches the client's sockets. A connection that is stuck beyond a limit fails the round, even while
     /// other threads succeed. A failover counts only if another server sends the client data.
     ///
-    /// The report shows the time from the injection to the first error, the longest gap between successes, and the
-    /// time from the heal to the recovery.
-    ///
-    /// Given a PEER, drill calls sudo itself and runs COMMAND with your user, PATH and environment.
+    /// The report shows the time to the first error, the longest gap and the recovery time.
     ///
     /// Exits with 3 if a limit is exceeded, the client exits or does not recover, or a round is untested, e.g. because
     /// its fault matches no traffic. Exits with 1 if the client does not work without a fault.

@@ -201,6 +201,7 @@ fn unsafe_code_stands_in_exactly_these_files() {
         "net/tap",
         "netlink/nat/mod",
         "netns",
+        "process/environment",
         "process/mod",
         "process/privilege",
         "thread",

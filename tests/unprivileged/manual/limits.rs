@@ -50,7 +50,7 @@ const ROWS: &[(&str, &[&str])] = &[
     ("Waiting for a leader", &["cluster/health/role.rs ELECTION_TIMEOUT"]),
     ("readiness check", &["scenario/steps/restart.rs READY_CHECK_TIMEOUT"]),
     ("node's commands", &["cleanup/job.rs NODE_COMMAND_TIMEOUT", "scenario/steps/pick.rs COMMAND_TIMEOUT"]),
-    ("SIGTERM and SIGKILL", &["cleanup/job.rs TERM_GRACE_PERIOD"]),
+    ("SIGTERM and SIGKILL", &["cleanup/timeouts.rs TERM_GRACE_PERIOD"]),
     ("Logging in", &["cluster/remote.rs LOGIN_TIMEOUT", "ops/remote/login.rs PREPARE_TIMEOUT"]),
     ("remote host's reply", &["session/client.rs REPLY_TIMEOUT", "ops/remote/fault.rs COMMIT_TIMEOUT"]),
     ("lease of a held", &["ops/remote/node_fault.rs HELD_LEASE", "ops/remote/node_fault.rs RENEW_INTERVAL"]),

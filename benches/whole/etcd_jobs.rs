@@ -9,7 +9,7 @@ use crate::report::Row;
 
 /// Cargo runs a benchmark in the package's root.
 const AGENT: &str = "--every 500ms --request examples/agent/works.sh -- examples/agent/agent.py";
-const FEW_ROUNDS: &str = "--kinds dead-process,dead-host,all-refused,all-silent --max-gap 9s --down 10s";
+pub(crate) const FEW_ROUNDS: &str = "--kinds dead-process,dead-host,all-refused,all-silent --max-gap 9s --down 10s";
 
 pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let options = if extent == Extent::Quick { FEW_ROUNDS } else { "" };

@@ -7,6 +7,7 @@ mod connections;
 mod contest;
 mod drill;
 mod edges;
+mod etcd_image;
 mod etcd_jobs;
 mod growth;
 mod held;
@@ -56,10 +57,12 @@ const PREVIOUS_RELEASE: &str = "PLAYDEAD_BENCH_PREVIOUS";
 const IN_PROCESS: &str = "inside";
 /// 0.5.0 refuses `--etcd` with `--jobs`.
 const ETCD_JOBS: &str = "etcd";
+/// This part needs Docker, so it runs only by name. 0.6.0 cannot drill an image.
+const IMAGE: &str = "image";
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
-const PARTS: [(&str, Part); 16] = [
+const PARTS: [(&str, Part); 17] = [
     ("connections", connections::rows),
     ("one fault", one::rows),
     ("session", session::rows),
@@ -76,6 +79,7 @@ const PARTS: [(&str, Part); 16] = [
     ("start", start::rows),
     ("drill", drill::rows),
     (ETCD_JOBS, etcd_jobs::rows),
+    (IMAGE, etcd_image::rows),
 ];
 
 fn main() -> Result<()> {
@@ -93,10 +97,10 @@ fn main() -> Result<()> {
 
     let mut rows = Vec::new();
     for (name, part) in PARTS {
-        if named.is_empty() || named.iter().any(|word| name.contains(word.as_str())) {
+        if (named.is_empty() && name != IMAGE) || named.iter().any(|word| name.contains(word.as_str())) {
             eprintln!("bench: {name}");
             let mut measured = part(extent).with_context(|| format!("in the part {name:?}"))?;
-            if name != IN_PROCESS && name != ETCD_JOBS {
+            if ![IN_PROCESS, ETCD_JOBS, IMAGE].contains(&name) {
                 let earlier = process::with_playdead(previous, || part(extent));
                 report::add_previous(
                     &mut measured,

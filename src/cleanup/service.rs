@@ -37,22 +37,36 @@ impl ServiceId {
 
     /// Fails unless all of its processes and containers are gone.
     pub(crate) fn stop(&self) -> Result<()> {
-        self.cgroups().end_processes()?;
+        self.end_processes()?;
         self.containers.as_ref().map_or(Ok(()), ContainerGroup::remove_service)
     }
 
     /// Stops the service, and removes what was created for its containers.
     pub(crate) fn remove(&self) -> Result<()> {
-        let ended = self.cgroups().end_processes();
+        let ended = self.end_processes();
         let removed = self.containers.as_ref().map_or(Ok(()), ContainerGroup::remove_all);
         ended.and(removed)
+    }
+
+    fn end_processes(&self) -> Result<()> {
+        let cgroups = self.cgroups();
+        if self.containers.is_some() {
+            cgroups.terminate(ServiceCgroups::workload)?;
+        } else {
+            // A container without drill's options is outside these cgroups, but its `run` command forwards the signal.
+            cgroups.terminate(ServiceCgroups::processes)?;
+        }
+        cgroups.kill_after_grace_period()
     }
 }
 
 pub(crate) struct ServiceCgroups(Vec<Cgroup>);
 
+/// Lists some of the processes in the cgroups.
+type Selection = fn(&ServiceCgroups) -> Result<Vec<ProcessId>>;
+
 impl ServiceCgroups {
-    fn processes(&self) -> Result<Vec<ProcessId>> {
+    pub(crate) fn processes(&self) -> Result<Vec<ProcessId>> {
         let mut pids = Vec::new();
         for cgroup in &self.0 {
             pids.extend(cgroup.members()?);
@@ -80,8 +94,7 @@ impl ServiceCgroups {
     }
 
     /// The engine's processes end last. If they were killed, their container would stay listed and keep its name.
-    fn end_processes(&self) -> Result<()> {
-        self.terminate_workload()?;
+    fn kill_after_grace_period(&self) -> Result<()> {
         poll_until(Instant::now() + TERM_GRACE_PERIOD, || self.is_empty());
         self.kill_until_empty(Self::workload, ENGINE_TIMEOUT);
         self.kill_until_empty(Self::processes, KILL_TIMEOUT);
@@ -93,24 +106,24 @@ impl ServiceCgroups {
         Ok(())
     }
 
-    /// While they are frozen, a supervisor cannot replace a worker before it has its own signal. Without the privileges
-    /// for that, the replacement gets only SIGKILL.
-    fn terminate_workload(&self) -> Result<()> {
+    /// Freezes the cgroups while it sends SIGTERM, so that a supervisor cannot respawn a worker in between. Freezing
+    /// needs root; without it, a respawned worker gets only SIGKILL.
+    fn terminate(&self, select: Selection) -> Result<()> {
         let _ = self.set_frozen(true);
-        let workload = self.workload();
-        for &pid in workload.iter().flatten() {
+        let pids = select(self);
+        for &pid in pids.iter().flatten() {
             let _ = kill(pid.into(), Signal::SIGTERM);
             // A stopped process handles SIGTERM only after SIGCONT.
             let _ = kill(pid.into(), Signal::SIGCONT);
         }
         let _ = self.set_frozen(false);
-        workload.map(drop)
+        pids.map(drop)
     }
 
     /// Repeats the signal, because a process can fork, and the engine may still be starting a container.
-    fn kill_until_empty(&self, list: fn(&Self) -> Result<Vec<ProcessId>>, timeout: Duration) {
+    fn kill_until_empty(&self, select: Selection, timeout: Duration) {
         poll_until(Instant::now() + timeout, || {
-            for pid in list(self).unwrap_or_default() {
+            for pid in select(self).unwrap_or_default() {
                 let _ = kill(pid.into(), Signal::SIGKILL);
             }
             self.is_empty()

@@ -16,8 +16,8 @@ const OPEN_SUBDIRECTORY: &str = "work";
 
 pub(crate) struct WorkDirectory {
     path: PathBuf,
-    /// A container may run as any user. So the commands then get a subdirectory that all users can write, but that
-    /// they can reach only through a mount.
+    /// If set, `$PLAYDEAD_WORK` is a world-writable subdirectory, because a container may run as any user. Its parent has
+    /// mode 0700, so other users of the host cannot reach it.
     pub(crate) is_for_containers: bool,
 }
 

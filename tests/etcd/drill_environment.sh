@@ -107,4 +107,8 @@ test_bad_options_and_the_narrow_rule_get_one_line() {
 2|foreground|--etcd -- docker run -d app
 2|remove --engine|--etcd --engine podman -- docker run app
 END
+  # Without a request, the stream of a line decides whether it is a success.
+  ends 2 as_tester playdead drill --etcd -- podman run -it app
+  says 'a terminal sends errors to stdout'
+  ends 4 as_tester playdead drill --etcd --ok '^ok' -- podman run -it app
 }

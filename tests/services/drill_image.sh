@@ -111,6 +111,15 @@ test_a_container_that_cannot_start_is_explained() {
 }
 
 # tier: extra
+test_a_container_without_drills_options_is_explained_and_gets_sigterm() {
+  import_agent docker
+  printf '%s\n' 'docker run --rm --init localhost/etcd sleep infinity &' wait >start.sh
+  ends 1 playdead drill "${brief[@]}" --timeout 5s -- sh start.sh
+  says 'runs outside the drill'
+  eventually is_clean docker
+}
+
+# tier: extra
 test_an_image_runs_beside_the_users_cluster() {
   import_agent docker
   # Docker's firewall drops what other bridges forward.

@@ -26,7 +26,7 @@ use self::process::{Launcher, Party};
 pub(super) use self::requests::Overlap;
 use self::requests::Requests;
 pub(super) use self::resources::ResourceUse;
-pub(super) use self::service::RunningService;
+pub(super) use self::service::{NotStopped, RunningService};
 use self::tls_variables::TlsVariables;
 use self::watched::Change;
 pub(super) use self::watched::WatchedService;
@@ -50,14 +50,14 @@ const MAX_SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 const RESOURCE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Client {
-    /// `None` for a service that is already running.
-    service: Option<RunningService>,
     /// The number of the current run's operation in the trace, if each run of the command is one.
     operation: Option<usize>,
     pub(super) watched: WatchedService,
     pub(super) requests: Option<Requests>,
     pub(super) always: Option<Check>,
     pub(super) when_alone: Option<Check>,
+    /// `None` for a service that is already running. Dropped after the checks, because it removes their containers too.
+    service: Option<RunningService>,
     /// Dropped after the processes, which are in its observer's cgroup.
     launcher: Launcher,
     log: Arc<Mutex<Log>>,
@@ -94,7 +94,7 @@ impl Client {
         context: &RoundContext,
         drill: &Drill,
         judge: Option<Judge>,
-        service: Option<RunningService>,
+        running_service: Option<RunningService>,
         observer: ObserverHandle,
     ) -> Result<Self> {
         let namespace = match drill.selectors.first() {
@@ -105,6 +105,7 @@ impl Client {
             _ => None,
         };
         let tls_variables = context.setup.etcd.as_ref().map(Etcd::tls_variables).unwrap_or_default();
+        let container_options = running_service.as_ref().map(|service| service.container_options.clone());
         let launcher = Launcher {
             template: context.setup.script_template(),
             privilege: context.setup.privilege.clone(),
@@ -114,11 +115,11 @@ impl Client {
             observer,
             healthy_endpoints: context.setup.etcd.as_ref().map(|etcd| etcd.endpoints_without(&[])),
             tls_variables: Arc::new(Mutex::new(TlsVariables::new(tls_variables))),
-            container_options: service.as_ref().map(|service| service.container_options.clone()).unwrap_or_default(),
+            container_options: container_options.unwrap_or_default(),
         };
         let start = Instant::now();
         Ok(Self {
-            service,
+            service: running_service,
             operation: None,
             watched: WatchedService::default(),
             always: None,
@@ -294,6 +295,10 @@ impl Client {
 
     pub(super) fn is_peer_absent(&mut self) -> Result<bool> {
         self.launcher.observer.is_peer_absent()
+    }
+
+    pub(super) fn had_container_outside(&self) -> bool {
+        self.service.as_ref().is_some_and(|service| service.had_container_outside)
     }
 
     pub(super) fn has_exited_for_good(&self) -> bool {

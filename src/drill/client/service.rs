@@ -1,8 +1,9 @@
 //! One copy of the client or service that drill starts, whether it is a process or a container.
 //!
-//! It does not judge, and does not decide when to start. Copies differ only in their scopes.
+//! It does not judge, and does not decide when to start. Each copy needs its own scope and its own [`Launcher`].
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
@@ -11,26 +12,41 @@ use super::log::Printed;
 use super::process::{Launcher, Party, Process};
 use super::tls_variables::TlsVariables;
 use crate::cleanup::guard::{CleanupAction, Guard};
-use crate::cleanup::service::ServiceId;
+use crate::cleanup::service::{ServiceCgroups, ServiceId};
 use crate::drill::container::{OPTIONS_WITHOUT_ENGINE, sharing_options};
 use crate::drill::context::RoundContext;
 use crate::drill::spec::Stream;
 use crate::fault::ProgramScope;
 use crate::inject::Program;
 use crate::linux::container::launch::ContainerGroup;
+use crate::linux::process::Stat;
 use crate::linux::process::cgroup::scope::container_parent_name;
 
 /// Dropping it removes its processes and containers.
 pub(in crate::drill) struct RunningService {
-    /// For the shell.
+    /// The shell command that starts the service.
     pub(super) command: String,
     /// `None` without `--etcd`, where the requests share the client's cgroup. The client is then its process group.
     id: Option<ServiceId>,
     /// The value of `$PLAYDEAD_CONTAINER_OPTIONS` for each party.
     pub(super) container_options: BTreeMap<Party, String>,
     run: Option<Process>,
+    /// Whether a stop has found a `docker` command, although drill has supplied no options for a container.
+    pub(super) had_container_outside: bool,
     guard: Guard,
 }
+
+/// Processes or containers of the service may still be running.
+#[derive(Debug)]
+pub(in crate::drill) struct NotStopped(anyhow::Error);
+
+impl fmt::Display for NotStopped {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:#}", self.0)
+    }
+}
+
+impl std::error::Error for NotStopped {}
 
 impl RunningService {
     /// `None` without a COMMAND. Call this before preparing a fault or an observer for `scope`, which would otherwise
@@ -43,6 +59,7 @@ impl RunningService {
             id: None,
             container_options: BTreeMap::new(),
             run: None,
+            had_container_outside: false,
             guard: context.guard.clone(),
         };
         let Some(etcd) = &setup.etcd else { return Ok(Some(service)) };
@@ -95,21 +112,40 @@ impl RunningService {
         self.run.as_mut().map_or(Ok(None), Process::exit)
     }
 
-    /// After an exit, ends the rest of the command's process group. That includes its containers, but not its daemons.
+    /// Lists and freezes the service's processes, including those in its containers. `None` without `--etcd`.
+    pub(super) fn cgroups(&self) -> Option<ServiceCgroups> {
+        self.id.as_ref().map(ServiceId::cgroups)
+    }
+
+    /// After the command has exited, ends its process group. If a container is still running, stops the whole service.
     pub(super) fn finish_run(&mut self) -> Result<Printed> {
+        let run = self.run.take().context("internal error: the service is not running")?;
         if let Some(id @ ServiceId { containers: Some(_), .. }) = &self.id
             && !id.cgroups().workload()?.is_empty()
         {
-            id.stop()?;
+            id.stop().map_err(NotStopped)?;
         }
-        self.run.take().context("internal error: the service is not running")?.end()
+        run.end()
     }
 
-    /// Fails unless all of its processes and containers are gone. Returns the output of the run, if there was one.
+    /// Fails with [`NotStopped`] unless all of its processes and containers are gone. Returns the output of the run, if
+    /// there was one.
     pub(super) fn stop(&mut self) -> Result<Option<Printed>> {
+        self.had_container_outside |= !self.has_containers() && self.is_running_program("docker");
+
         let stopped = self.id.as_ref().map_or(Ok(()), ServiceId::stop);
         let printed = self.run.take().map(Process::end).transpose();
-        stopped.and(printed)
+        stopped.map_err(NotStopped)?;
+        printed
+    }
+
+    fn has_containers(&self) -> bool {
+        self.id.as_ref().is_some_and(|id| id.containers.is_some())
+    }
+
+    fn is_running_program(&self, name: &str) -> bool {
+        let pids = self.cgroups().and_then(|cgroups| cgroups.processes().ok()).unwrap_or_default();
+        pids.into_iter().filter_map(Stat::of).any(|stat| stat.name == name)
     }
 }
 

@@ -30,7 +30,7 @@ pub(in crate::drill) struct WatchedService {
     main_process: Option<(ProcessId, Stat)>,
     /// Set if the service is a whole container.
     container: Option<NetnsSelector>,
-    /// Those of the container's latest run.
+    /// The container's addresses in its latest run.
     pub(in crate::drill) addresses: BTreeSet<IpAddr>,
     /// Whether the container's traffic passes a bridge of this host.
     pub(in crate::drill) is_bridged: bool,

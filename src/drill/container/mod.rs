@@ -51,7 +51,9 @@ pub(crate) struct Placement {
     pub(crate) has_private_lab: bool,
     /// Whether COMMAND runs in a namespace that the user has named.
     pub(crate) has_target: bool,
-    pub(crate) has_several_jobs: bool,
+    pub(crate) jobs: usize,
+    /// Whether any line on stdout is a success.
+    pub(crate) is_judged_by_stream: bool,
 }
 
 /// How COMMAND starts its container.

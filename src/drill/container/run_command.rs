@@ -125,18 +125,21 @@ fn check_options(options: &[RunOption], engine: EngineName, placement: Placement
     let is_docker = engine == EngineName::Docker;
     let has_holder = is_docker && placement.has_private_lab;
     // Beside an explicit `--network host`, the user already expects the engine to ignore published ports.
-    let expects_ports = has_holder || !has_host_network;
+    let refuses_ports = has_holder || !has_host_network;
 
     for option @ RunOption { name, value } in active {
         let advice = match name.as_str() {
             "-d" | "--detach" => "remove it, because the service must stay in the foreground",
             "-i" | "--interactive" if is_docker && has_terminal => "remove it, because the service gets no input",
-            "-p" | "--publish" | "-P" | "--publish-all" | "--expose" if expects_ports => {
+            "-t" | "--tty" if placement.is_judged_by_stream => {
+                "a terminal sends errors to stdout, so remove it, or give drill --request or --ok"
+            }
+            "-p" | "--publish" | "-P" | "--publish-all" | "--expose" if refuses_ports => {
                 "remove it, and send the request to the container's own port on 127.0.0.1"
             }
             "--restart" if value != "no" => "remove it, and give drill --allow-restart",
             "--pull" if value != "never" && value != "missing" => "remove it, and pull the image before the drill",
-            "--name" if placement.has_several_jobs => "remove either it or --jobs, which runs several containers",
+            "--name" if placement.jobs > 1 => "remove either it or --jobs, which runs several containers",
             "--cidfile" | "--rmi" => "remove it, because drill starts the container several times",
             "--cgroup-parent" => "remove it, because drill identifies the service by its own cgroup",
             "-h" | "--hostname" if has_holder => "remove it; the container gets this host's name",
@@ -172,9 +175,11 @@ impl RunOption {
 mod tests {
     use super::*;
 
+    const PLACEMENT: Placement =
+        Placement { has_private_lab: true, has_target: false, jobs: 2, is_judged_by_stream: false };
+
     fn parse(line: &str) -> Result<Option<RunCommand>, Usage> {
-        let placement = Placement { has_private_lab: true, has_target: false, has_several_jobs: true };
-        RunCommand::parse(&shlex::split(line).unwrap(), placement)
+        RunCommand::parse(&shlex::split(line).unwrap(), PLACEMENT)
     }
 
     #[test]

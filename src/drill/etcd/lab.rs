@@ -34,7 +34,7 @@ pub(super) struct PrivateLab {
     pub(super) name: String,
     pub(super) version: Option<String>,
     pub(super) client_port: ClientPort,
-    /// That of the service.
+    /// The service's namespace and host names.
     pub(super) network: Network,
     pub(super) relays: Vec<Relay>,
     guard: Guard,

@@ -82,12 +82,12 @@ impl Round<'_> {
     fn attempt(&self, context: &RoundContext, shared: &Shared, roles: &Aliases) -> Result<Attempt> {
         let drill = self.drill;
         let baseline = shared.baseline.get();
-        let service = RunningService::prepare(context, &scope_of_current_thread())?;
+        let running_service = RunningService::prepare(context, &scope_of_current_thread())?;
         let faults = self.plan_example(context, shared)?;
         let server_ports = server_ports(context, &faults);
         let observer = self.observe(context, faults)?;
         let judge = baseline.map_or(drill.judge, |baseline| Some(baseline.judge));
-        let mut client = Client::new(context, drill, judge, service, observer)?;
+        let mut client = Client::new(context, drill, judge, running_service, observer)?;
         client.log().accepts_redirects = baseline.is_none_or(|baseline| baseline.has_redirects);
         if let Some(requests) = &mut client.requests
             && drill.service.as_ref().is_some_and(|service| service.is_paced)

@@ -49,8 +49,9 @@ impl Departures {
         let missing: Vec<_> = self.known.keys().copied().filter(|pid| !members.contains(pid)).collect();
         let missing_before = std::mem::take(&mut self.departed);
         for pid in missing {
+            let may_leave = covers_containers && is_engine_helper(pid);
             match self.running(pid) {
-                Some(stat) if !(covers_containers && is_engine_or_its_child(pid, &stat)) && has_address_space(pid) => {
+                Some(stat) if !may_leave && has_address_space(pid) => {
                     self.departed.insert(pid);
                     // A new process appears in /proc slightly earlier than in its cgroup.
                     if missing_before.contains(&pid) {
@@ -70,8 +71,9 @@ impl Departures {
     }
 }
 
-/// A child of conmon is a container.
-fn is_engine_or_its_child(pid: ProcessId, stat: &Stat) -> bool {
+/// A process of the container engine, or its child. A child of conmon is the container itself, so it does not count.
+fn is_engine_helper(pid: ProcessId) -> bool {
+    let Some(stat) = Stat::of(pid) else { return false };
     let is_container = Stat::of(stat.parent).is_some_and(|parent| parent.name == "conmon");
     is_engine_process(pid) || (is_engine_process(stat.parent) && !is_container)
 }

@@ -109,10 +109,10 @@ pub(crate) enum Outcome {
     },
     /// The service does not work a second time, even without a fault.
     StartsOnlyOnce(String),
-    /// drill could not end all processes and containers of the service.
-    NotStopped(String),
     /// The same for a service that runs and watches etcd again, so that its start script is not to blame.
     BrokenAfterRestart(String),
+    /// drill could not end all processes and containers of the service.
+    NotStopped(String),
     /// In every start, the service has worked without contacting this failed member.
     NeverTried(String),
     /// An earlier round has ended with `ServiceDown`.

@@ -19,8 +19,8 @@ use crate::cli::selection::Selection;
 use crate::cli::{child, out, privileges, sudo_drill};
 use crate::cluster::{Cluster, TlsFiles};
 use crate::drill::{
-    self, ContainerCommand, DRILL_NAME, Drill, DrillKind, EngineName, Etcd, EtcdOptions, Placement, RequestNamespace,
-    Setup,
+    self, ContainerCommand, DRILL_NAME, Drill, DrillKind, EngineName, Etcd, EtcdOptions, Judge, Placement,
+    RequestNamespace, Setup,
 };
 use crate::error::Usage;
 use crate::fault::ProgramScope;
@@ -118,7 +118,8 @@ fn find_container(args: &DrillArgs, drill: &Drill, source: Source) -> Result<Opt
     let placement = Placement {
         has_private_lab: source == Source::PrivateLab,
         has_target: !drill.selectors.is_empty(),
-        has_several_jobs: drill.jobs > 1,
+        jobs: drill.jobs,
+        is_judged_by_stream: matches!(drill.judge, None | Some(Judge::Lines)) && drill.patterns.ok.is_none(),
     };
     ContainerCommand::find(&command, args.engine, placement)
 }

@@ -21,9 +21,9 @@ const EMPTY_REVISION: i64 = 1;
 
 pub(super) fn start_client(round: &Round, context: &RoundContext, shared: &Shared, etcd: &Etcd) -> Result<Client> {
     let drill = round.drill;
-    let service = RunningService::prepare(context, &scope_of_current_thread())?;
+    let running_service = RunningService::prepare(context, &scope_of_current_thread())?;
     let observer = round.observe(context, round.plan_example(context, shared)?)?;
-    let mut client = Client::new(context, drill, drill.judge, service, observer)?;
+    let mut client = Client::new(context, drill, drill.judge, running_service, observer)?;
     client.log().messages = Some(Messages::default());
 
     let limit = drill.limits.notice.unwrap_or(drill.down);

@@ -17,8 +17,9 @@ const MISSING_IMAGE_SIGNS: [&str; 2] = ["no such image", "image not known"];
 const NO_ROUTE_SIGNS: [&str; 4] =
     ["network is unreachable", "failure in name resolution", "could not resolve host", "eai_again"];
 /// How shells and runtimes report a missing program, library or variable.
-const LOST_ENVIRONMENT_SIGNS: [&str; 9] = [
-    "not found",
+const LOST_ENVIRONMENT_SIGNS: [&str; 10] = [
+    ": not found",
+    "command not found",
     "no such file",
     "no module named",
     "cannot find module",
@@ -41,6 +42,12 @@ impl Execution<'_> {
         }
         if shows(&MISSING_IMAGE_SIGNS) {
             return Some("drill pulls nothing, so build or pull the image first".into());
+        }
+        if self.client.had_container_outside() {
+            return Some(format!(
+                "the container runs outside the drill, and may still be running; write `docker run \
+                 ${OPTIONS_VARIABLE} ...` in the script"
+            ));
         }
         if etcd.is_private() {
             if let Some(advice) = self.advise_on_host_port(etcd) {

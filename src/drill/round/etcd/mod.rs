@@ -27,7 +27,7 @@ use self::starts::UsualStart;
 use self::usage::Usage;
 use super::{Execution, Shared, record_report, server_ports};
 use crate::cluster::Aliases;
-use crate::drill::client::{Client, ResourceUse};
+use crate::drill::client::{Client, NotStopped, ResourceUse};
 use crate::drill::context::RoundContext;
 use crate::drill::etcd::{CensusLog, Etcd, GrantedLease, HealthLog, LeaseId};
 use crate::drill::judge::Pace;
@@ -122,7 +122,10 @@ enum Stop {
 
 impl From<anyhow::Error> for Stop {
     fn from(error: anyhow::Error) -> Self {
-        Self::Error(error)
+        match error.downcast_ref::<NotStopped>() {
+            Some(cause) => Outcome::NotStopped(cause.to_string()).into(),
+            None => Self::Error(error),
+        }
     }
 }
 

@@ -70,7 +70,7 @@ impl Turn<'_, '_> {
 
     /// The service's leases end too, so that the next run does not wait for its own lock.
     pub(super) fn stop_service(&mut self) -> Result<(), Stop> {
-        self.execution.client.stop().map_err(|error| Outcome::NotStopped(format!("{error:#}")))?;
+        self.execution.client.stop()?;
         self.state.usage.forget_before(&self.state.etcd.names(), Instant::now());
         self.state.left.clear();
         if self.state.etcd.is_private() {

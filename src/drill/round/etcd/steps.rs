@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use ipnet::IpNet;
 
 use super::{Executed, Stop, Turn};
 use crate::cleanup::verb::Verb;
@@ -141,13 +142,16 @@ impl Turn<'_, '_> {
     }
 
     /// Rules in a container end with its namespace. If the container may restart, they go on its host instead.
+    pub(super) fn has_rules_on_host(&self) -> bool {
+        self.execution.drill.limits.allows_restart && self.execution.client.watched.is_bridged
+    }
+
     fn fault_on_service(&self, mut request: FaultRequest) -> Subject {
-        let drill = self.execution.drill;
-        let container = &self.execution.client.watched;
-        if !(drill.limits.allows_restart && container.is_bridged) {
-            return Subject::Fault { request, selectors: drill.selectors.clone(), seed: 0 };
+        if !self.has_rules_on_host() {
+            return Subject::Fault { request, selectors: self.execution.drill.selectors.clone(), seed: 0 };
         }
-        request.with = container.addresses.iter().filter_map(|address| address.to_string().parse().ok()).collect();
+        let addresses = &self.execution.client.watched.addresses;
+        request.with = addresses.iter().map(|address| IpNet::from(*address).into()).collect();
         Subject::Fault { request, selectors: vec![TargetSelector::Namespace(NetnsSelector::Here)], seed: 0 }
     }
 

@@ -192,7 +192,7 @@ impl Turn<'_, '_> {
         }
         if round.effect.is_real() {
             self.state.disturbed = Instant::now();
-        } else if self.execution.client.log().has_new_address {
+        } else if self.has_rules_on_host() && self.execution.client.log().has_new_address {
             let text = "the container restarted with another address; give it a fixed one";
             round.fault.evidence.early_ends.insert(Cause::Restarted.with(text));
         }

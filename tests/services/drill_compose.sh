@@ -9,7 +9,7 @@ playdead() { "$PLAYDEAD" "$@"; }
 
 options=(--etcd --compose . --container app --down 10s --recover-within 30s --every 500ms --request ./works.sh)
 
-# start_project DEFECT
+# start_project DEFECT [HEALTH_CHECK]
 start_project() {
   sed -i 's/"127.0.0.1", 8000/"0.0.0.0", 8000/' agent.py
   cat >start <<'END'
@@ -22,6 +22,7 @@ m1: { <<: *base, image: localhost/etcd, command: sh start m1 }
 m2: { <<: *base, image: localhost/etcd, command: sh start m2 }
 m3: { <<: *base, image: localhost/etcd, command: sh start m3 }
 app: { <<: *base, command: /usr/bin/python3 agent.py --ttl 3 --defect $1, restart: unless-stopped, ports: ["8000:8000"],
+  healthcheck: { test: "${2:-true}", interval: 1s },
   environment: ["ETCD_ENDPOINTS=m1:2379,m2:2379,m3:2379"] }
 END
   becomes 'm1:yes/yes m2:yes/yes m3:yes/yes' --compose .
@@ -51,4 +52,11 @@ test_each_fault_on_the_host_fails_a_pinned_service() {
   start_project pinned
   drill 3 "${options[@]}" --allow-restart --kinds dead-process,hung-process,dead-host,flap-process,all-silent
   results_are 'dead-process:failed hung-process:failed dead-host:failed flap-process:passed all-silent:passed'
+}
+
+# tier: extra
+test_a_health_check_that_uses_etcd_ends_the_drill() {
+  start_project pinned 'etcdctl --endpoints m2:2379 get key'
+  ends 1 playdead drill "${options[@]}" --kinds all-refused
+  says 'runs etcdctl in the container' 'disable the health check'
 }

@@ -104,6 +104,8 @@ test_a_container_that_cannot_start_is_explained() {
   says 'add --engine docker'
   ends 1 playdead drill "${brief[@]}" --engine docker -- sh -c 'sh inner.sh'
   says 'drill pulls nothing'
+  ends 1 playdead drill "${brief[@]}" -- sh -c 'docker run $PLAYDEAD_CONTAINER_OPTIONS --restart always localhost/etcd'
+  says "remove the script's conflicting option"
   chown root /run/docker.sock
   ends 4 playdead drill "${brief[@]}" -- docker run localhost/absent
   says 'permission denied' --privileged
@@ -117,6 +119,26 @@ test_a_container_without_drills_options_is_explained_and_gets_sigterm() {
   ends 1 playdead drill "${brief[@]}" --timeout 5s -- sh start.sh
   says 'runs outside the drill'
   eventually is_clean docker
+}
+
+test_a_health_check_does_not_run_and_exec_may_not_use_etcd() {
+  import_agent docker
+  cat >check.py <<'END'
+import os, socket, time
+open(os.environ["PLAYDEAD_WORK"] + "/checked", "w")
+with socket.create_connection(("etcd1", 2379)):
+    time.sleep(1)
+END
+  printf '%s\n' 'FROM localhost/agent' 'COPY check.py /' 'HEALTHCHECK --interval=1s CMD ["python3", "/check.py"]' >Dockerfile
+  DOCKER_BUILDKIT=0 docker build --quiet --tag localhost/checked .
+  options=(--etcd --down 6s --every 500ms --kinds all-refused)
+  service=(docker run --name app localhost/checked)
+
+  drill 0 "${options[@]}" --request './works.sh && docker exec app python3 -V' \
+    --always 'test ! -e "$PLAYDEAD_WORK/checked"' -- "${service[@]}"
+  ends 1 playdead drill "${options[@]}" --request 'docker exec app python3 /check.py' -- "${service[@]}"
+  says 'runs python3 in the container'
+  is_clean docker
 }
 
 # tier: extra

@@ -1,6 +1,7 @@
 //! Runs the client, reruns it when it exits, sends its requests, runs its checks and samples its sockets.
 
 mod checks;
+mod exec;
 mod http;
 mod log;
 mod messages;
@@ -19,6 +20,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 
 pub(super) use self::checks::Check;
+use self::exec::ExecWatch;
 pub(super) use self::log::Log;
 use self::log::message;
 pub(super) use self::messages::Messages;
@@ -53,6 +55,8 @@ pub(super) struct Client {
     /// The number of the current run's operation in the trace, if each run of the command is one.
     operation: Option<usize>,
     pub(super) watched: WatchedService,
+    /// `None` if the service cannot be a container, and after a finding.
+    exec_watch: Option<ExecWatch>,
     pub(super) requests: Option<Requests>,
     pub(super) always: Option<Check>,
     pub(super) when_alone: Option<Check>,
@@ -117,11 +121,13 @@ impl Client {
             tls_variables: Arc::new(Mutex::new(TlsVariables::new(tls_variables))),
             container_options: container_options.unwrap_or_default(),
         };
+        let may_be_container = drill.container().is_some() || (drill.etcd.is_some() && drill.command.is_none());
         let start = Instant::now();
         Ok(Self {
             service: running_service,
             operation: None,
             watched: WatchedService::default(),
+            exec_watch: may_be_container.then(ExecWatch::default),
             always: None,
             when_alone: None,
             requests: drill.service.as_ref().map(|service| Requests::new(service, &launcher)).transpose()?,
@@ -270,6 +276,12 @@ impl Client {
         self.next_sample =
             Instant::now() + (start.elapsed() * SAMPLE_PAUSE_FACTOR).clamp(shortest, MAX_SAMPLE_INTERVAL);
         let now = self.now();
+
+        // The heal after a finding must still be able to poll.
+        if let Some(mut watch) = self.exec_watch.take() {
+            watch.check(self.launcher.observer.processes()?, &sample.connections)?;
+            self.exec_watch = Some(watch);
+        }
         self.log().sockets.add(now, sample);
         Ok(now)
     }

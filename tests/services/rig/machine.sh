@@ -76,7 +76,8 @@ version = 2
 root = "/run/containerd-data"
 disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]
 END
-  start_daemon "ctr version" containerd --config /run/containerd.toml
+  # A health check has a temporary file, which stays if the machine ends during the check.
+  TMPDIR=/run start_daemon "ctr version" containerd --config /run/containerd.toml
   start_daemon "docker version" dockerd --containerd /run/containerd/containerd.sock --data-root /run/docker-data \
     --exec-root /run/docker --pidfile /run/docker.pid --cgroup-parent "/$group" \
     --exec-opt native.cgroupdriver=cgroupfs --host unix:///run/docker.sock --host tcp://127.0.0.1:2375 --tls=false

@@ -14,6 +14,8 @@ use crate::linux::snapshot::Snapshot;
 
 // The signs are in lower case.
 const MISSING_IMAGE_SIGNS: [&str; 2] = ["no such image", "image not known"];
+const OPTION_CONFLICT_SIGNS: [&str; 4] =
+    ["conflicting options", "option conflicts with", "--no-healthcheck conflicts", "cannot specify both"];
 const NO_ROUTE_SIGNS: [&str; 4] =
     ["network is unreachable", "failure in name resolution", "could not resolve host", "eai_again"];
 /// How shells and runtimes report a missing program, library or variable.
@@ -42,6 +44,11 @@ impl Execution<'_> {
         }
         if shows(&MISSING_IMAGE_SIGNS) {
             return Some("drill pulls nothing, so build or pull the image first".into());
+        }
+        if self.drill.container().is_some() && shows(&OPTION_CONFLICT_SIGNS) {
+            return Some(format!(
+                "${OPTIONS_VARIABLE} has --rm, --network and --no-healthcheck, so remove the script's conflicting option"
+            ));
         }
         if self.client.had_container_outside() {
             return Some(format!(

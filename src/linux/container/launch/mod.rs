@@ -45,7 +45,8 @@ impl ContainerGroup {
         let mut common = self.basic_options();
         common.extend(self.join(network)?);
 
-        let mut service = vec![format!("--label={SERVICE_LABEL}={}", self.name)];
+        // The traffic of the image's health check would count as the service's.
+        let mut service = vec![format!("--label={SERVICE_LABEL}={}", self.name), "--no-healthcheck".into()];
         if let Some(parent) = self.create_parent()? {
             service.push(format!("--cgroup-parent={parent}"));
         }

@@ -109,6 +109,6 @@ test_bad_options_and_the_narrow_rule_get_one_line() {
 END
   # Without a request, the stream of a line decides whether it is a success.
   ends 2 as_tester playdead drill --etcd -- podman run -it app
-  says 'a terminal sends errors to stdout'
+  says 'errors would count as successes'
   ends 4 as_tester playdead drill --etcd --ok '^ok' -- podman run -it app
 }

@@ -105,7 +105,7 @@ test_a_container_that_cannot_start_is_explained() {
   ends 1 playdead drill "${brief[@]}" --engine docker -- sh -c 'sh inner.sh'
   says 'drill pulls nothing'
   ends 1 playdead drill "${brief[@]}" -- sh -c 'docker run $PLAYDEAD_CONTAINER_OPTIONS --restart always localhost/etcd'
-  says "remove the script's conflicting option"
+  says "an option in the script conflicts"
   chown root /run/docker.sock
   ends 4 playdead drill "${brief[@]}" -- docker run localhost/absent
   says 'permission denied' --privileged
@@ -117,7 +117,7 @@ test_a_container_without_drills_options_is_explained_and_gets_sigterm() {
   import_agent docker
   printf '%s\n' 'docker run --rm --init localhost/etcd sleep infinity &' wait >start.sh
   ends 1 playdead drill "${brief[@]}" --timeout 5s -- sh start.sh
-  says 'runs outside the drill'
+  says 'was started outside the drill'
   eventually is_clean docker
 }
 

@@ -132,7 +132,8 @@ fn check_options(options: &[RunOption], engine: EngineName, placement: Placement
             "-d" | "--detach" => "remove it, because the service must stay in the foreground",
             "-i" | "--interactive" if is_docker && has_terminal => "remove it, because the service gets no input",
             "-t" | "--tty" if placement.is_judged_by_stream => {
-                "a terminal sends errors to stdout, so remove it, or give drill --request or --ok"
+                "remove it, because a terminal merges stderr into stdout and errors would count as successes; or give \
+                 drill --request, --ok or --judge exit-code"
             }
             "-p" | "--publish" | "-P" | "--publish-all" | "--expose" if refuses_ports => {
                 "remove it, and send the request to the container's own port on 127.0.0.1"
@@ -145,7 +146,7 @@ fn check_options(options: &[RunOption], engine: EngineName, placement: Placement
             "-h" | "--hostname" if placement.has_private_lab => "remove it; the container gets this host's name",
             "--add-host" | "--dns" | "--dns-search" | "--dns-option" if has_holder => network_advice(placement),
             "--link" | "--pod" | "--ip" | "--ip6" | "--mac-address" | "--network-alias" => network_advice(placement),
-            _ if name.starts_with("--health-") => "remove it, because a health check would count as the service",
+            _ if name.starts_with("--health-") => "remove it, because the check's traffic would count as the service's",
             _ if option.is_network() && value != "host" => network_advice(placement),
             _ => continue,
         };

@@ -47,13 +47,14 @@ impl Execution<'_> {
         }
         if self.drill.container().is_some() && shows(&OPTION_CONFLICT_SIGNS) {
             return Some(format!(
-                "${OPTIONS_VARIABLE} has --rm, --network and --no-healthcheck, so remove the script's conflicting option"
+                "an option in the script conflicts with ${OPTIONS_VARIABLE}, which has --rm, --pull=never, --network \
+                 and --no-healthcheck; remove the script's option"
             ));
         }
         if self.client.had_container_outside() {
             return Some(format!(
-                "the container runs outside the drill, and may still be running; write `docker run \
-                 ${OPTIONS_VARIABLE} ...` in the script"
+                "the container was started outside the drill, and may still be running; remove it, and write \
+                 `docker run ${OPTIONS_VARIABLE} ...` in the script"
             ));
         }
         if etcd.is_private() {
@@ -86,7 +87,8 @@ impl Execution<'_> {
             }
             if host_ports.contains(&port) {
                 return Some(format!(
-                    "the service dialled {endpoint}, but only this host has that port, not the lab; add --forward {port}"
+                    "the service dialled {endpoint}, but that port is open only on this host, not in the lab; add \
+                     --forward {port}"
                 ));
             }
         }

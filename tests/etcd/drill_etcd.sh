@@ -174,9 +174,10 @@ test_remote_members_are_cut_off_and_restarted_by_their_commands() {
   for i in 1 2 3; do
     # The member's command line, for its start command.
     xargs -0 printf '%q ' <"/proc/$(cat /run/n$i.pid)/cmdline" >"/run/n$i.command"
+    # Like ssh, this prefix does not pass on the caller's proxy, which etcd would use for its peers.
     cat >>nodes.toml <<END
 [nodes.n$i]
-via = "ip netns exec n$i"
+via = "env -u http_proxy -u https_proxy ip netns exec n$i"
 addresses = ["10.0.0.$i"]
 check = "etcd"
 commands.kill = 'kill -9 \$(cat /run/n$i.pid)'

@@ -138,6 +138,17 @@ END
     --always 'test ! -e "$PLAYDEAD_WORK/checked"' -- "${service[@]}"
   ends 1 playdead drill "${options[@]}" --request 'docker exec app python3 /check.py' -- "${service[@]}"
   says 'runs python3 in the container'
+  # An earlier error makes drill repeat the round without a fault, which must not hide the only use of etcd.
+  cat >request.sh <<'END'
+./works.sh || exit
+echo >>"$PLAYDEAD_WORK/runs"
+case $(wc -l <"$PLAYDEAD_WORK/runs") in
+  2) exit 1 ;;
+  5) docker exec app python3 /check.py ;;
+esac
+END
+  ends 1 playdead drill "${options[@]}" --request 'sh request.sh' -- "${service[@]}"
+  says 'runs python3 in the container'
   is_clean docker
 }
 

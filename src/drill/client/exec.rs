@@ -18,30 +18,40 @@ use crate::linux::process::{self, Stat};
 pub(super) struct ExecWatch {
     /// The commands that were running at the first check. One of them may be the service, as in a development container.
     earlier: Option<BTreeSet<ProcessId>>,
+    /// The name of the program that has used etcd.
+    found: Option<String>,
 }
 
 impl ExecWatch {
-    /// `pids` and `connections` are those that count as the service's.
+    /// `pids` and `connections` are those that count as the service's. After a finding, every call fails, because a
+    /// round may start again after an error.
     pub(super) fn check(&mut self, pids: BTreeSet<ProcessId>, connections: &[PeerConnection]) -> Result<()> {
+        if self.found.is_none() {
+            self.found = self.find_user_of_etcd(pids, connections);
+        }
+        let Some(name) = &self.found else { return Ok(()) };
+        bail!(
+            "`docker exec` or a health check runs {name} in the container, and its use of etcd would count as the \
+             service's; run it on the host, or disable the health check"
+        )
+    }
+
+    fn find_user_of_etcd(&mut self, pids: BTreeSet<ProcessId>, connections: &[PeerConnection]) -> Option<String> {
         let mut commands: Vec<_> = pids.into_iter().filter(|pid| has_entered_container(*pid)).collect();
         let earlier = self.earlier.get_or_insert_with(|| commands.iter().copied().collect());
         commands.retain(|pid| !earlier.contains(pid));
         if commands.is_empty() {
-            return Ok(());
+            return None;
         }
 
         for pid in ProcessTable::default().with_descendants(&commands, |_| false) {
             let Some(Stat { name, .. }) = Stat::of(pid) else { continue };
             // The connection of an etcdctl is often too short for a sample.
             if name == "etcdctl" || has_connection(pid, connections) {
-                bail!(
-                    "`docker exec` or a health check runs {} in the container, and its use of etcd would count as the \
-                     service's; run it on the host, or disable the health check",
-                    message(&name)
-                );
+                return Some(message(&name));
             }
         }
-        Ok(())
+        None
     }
 }
 

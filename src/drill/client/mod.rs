@@ -55,7 +55,7 @@ pub(super) struct Client {
     /// The number of the current run's operation in the trace, if each run of the command is one.
     operation: Option<usize>,
     pub(super) watched: WatchedService,
-    /// `None` if the service cannot be a container, and after a finding.
+    /// `None` if the service cannot be a container.
     exec_watch: Option<ExecWatch>,
     pub(super) requests: Option<Requests>,
     pub(super) always: Option<Check>,
@@ -277,10 +277,8 @@ impl Client {
             Instant::now() + (start.elapsed() * SAMPLE_PAUSE_FACTOR).clamp(shortest, MAX_SAMPLE_INTERVAL);
         let now = self.now();
 
-        // The heal after a finding must still be able to poll.
-        if let Some(mut watch) = self.exec_watch.take() {
+        if let Some(watch) = &mut self.exec_watch {
             watch.check(self.launcher.observer.processes()?, &sample.connections)?;
-            self.exec_watch = Some(watch);
         }
         self.log().sockets.add(now, sample);
         Ok(now)

@@ -36,10 +36,17 @@ DEFECTS = (
     "ignores-restore",
     "expects-first-name",
     "never-logs-in-again",
+    "never-takes-over",
+    "ignores-expired-lease",
+    "waits-with-expired-lease",
+    "leads-after-outage",
+    "postpones-renewal",
 )
 TIMEOUT = 1.0
 RETRY_PAUSE = 0.1
 RENEW_INTERVAL = 1.0
+# How long `postpones-renewal` waits after each error of its watch.
+POSTPONEMENT = 4.0
 # A watch after this revision gets only new events.
 FROM_NOW_ON = -1
 # How etcd 3.4 and 3.5 end a stream when they are stopped gracefully.
@@ -141,7 +148,9 @@ class Agent:
         # The revision of `config`. None means that the agent must read all keys.
         self.revision: int | None = None
         self.has_lock = False
+        self.has_campaigned = False
         self.renewed = time.monotonic()
+        self.postponed_until = 0.0
 
     def is_alone(self) -> bool:
         return time.monotonic() > self.renewed + self.ttl
@@ -165,6 +174,8 @@ class Agent:
                     return
                 if self.defect == "skips-first-read" and self.revision is None and self.is_alone():
                     self.revision = FROM_NOW_ON
+                if self.defect == "postpones-renewal":
+                    self.postponed_until = time.monotonic() + POSTPONEMENT
                 etcd.change_member(error)
 
     def read_config(self, etcd: Etcd) -> int:
@@ -195,11 +206,15 @@ class Agent:
         etcd = Etcd(self.defect)
         lease = None
         while not (self.defect == "exits-when-alone" and self.is_alone()):
+            while time.monotonic() < self.postponed_until:
+                time.sleep(RETRY_PAUSE)
             asked = time.monotonic()
             try:
-                if lease is None or "TTL" not in etcd.call("lease/keepalive", {"ID": lease}):
+                if lease is None or not self.renew(etcd, lease):
                     self.has_lock = False
                     lease = etcd.call("lease/grant", {"TTL": self.ttl})["ID"]
+                if self.defect == "leads-after-outage" and asked > self.renewed + 2 * self.ttl:
+                    self.has_lock = True
                 self.renewed = asked
                 self.has_lock = self.has_lock or self.acquire(etcd, lease)
                 time.sleep(RENEW_INTERVAL)
@@ -209,7 +224,16 @@ class Agent:
                 etcd.change_member(error)
         sys.exit("lost etcd")
 
+    def renew(self, etcd: Etcd, lease: str) -> bool:
+        """Returns false if the lease has expired."""
+        is_alive = "TTL" in etcd.call("lease/keepalive", {"ID": lease})
+        return is_alive or self.defect == ("ignores-expired-lease" if self.has_lock else "waits-with-expired-lease")
+
     def acquire(self, etcd: Etcd, lease: str) -> bool:
+        if self.defect == "never-takes-over" and self.has_campaigned:
+            return False
+        self.has_campaigned = True
+
         key = encode("lock")
         put = {"request_put": {"key": key, "value": encode(self.name), "lease": lease}}
         etcd.call("kv/txn", {"compare": [{"key": key, "target": "CREATE", "create_revision": 0}], "success": [put]})

@@ -41,6 +41,14 @@ impl ServiceId {
         self.containers.as_ref().map_or(Ok(()), ContainerGroup::remove_service)
     }
 
+    /// Like [`stop`](Self::stop), but no process gets to run again, as after a power cut.
+    pub(crate) fn kill(&self) -> Result<()> {
+        let cgroups = self.cgroups();
+        cgroups.signal(ServiceCgroups::workload, Signal::SIGKILL)?;
+        cgroups.kill_all()?;
+        self.containers.as_ref().map_or(Ok(()), ContainerGroup::remove_service)
+    }
+
     /// Stops the service, and removes what was created for its containers.
     pub(crate) fn remove(&self) -> Result<()> {
         let ended = self.end_processes();
@@ -51,12 +59,13 @@ impl ServiceId {
     fn end_processes(&self) -> Result<()> {
         let cgroups = self.cgroups();
         if self.containers.is_some() {
-            cgroups.terminate(ServiceCgroups::workload)?;
+            cgroups.signal(ServiceCgroups::workload, Signal::SIGTERM)?;
         } else {
             // A container without drill's options is outside these cgroups, but its `run` command forwards the signal.
-            cgroups.terminate(ServiceCgroups::processes)?;
+            cgroups.signal(ServiceCgroups::processes, Signal::SIGTERM)?;
         }
-        cgroups.kill_after_grace_period()
+        poll_until(Instant::now() + TERM_GRACE_PERIOD, || cgroups.is_empty());
+        cgroups.kill_all()
     }
 }
 
@@ -94,8 +103,7 @@ impl ServiceCgroups {
     }
 
     /// The engine's processes end last. If they were killed, their container would stay listed and keep its name.
-    fn kill_after_grace_period(&self) -> Result<()> {
-        poll_until(Instant::now() + TERM_GRACE_PERIOD, || self.is_empty());
+    fn kill_all(&self) -> Result<()> {
         self.kill_until_empty(Self::workload, ENGINE_TIMEOUT);
         self.kill_until_empty(Self::processes, KILL_TIMEOUT);
 
@@ -106,13 +114,13 @@ impl ServiceCgroups {
         Ok(())
     }
 
-    /// Freezes the cgroups while it sends SIGTERM, so that a supervisor cannot respawn a worker in between. Freezing
+    /// Freezes the cgroups while it sends the signal, so that a supervisor cannot respawn a worker in between. Freezing
     /// needs root; without it, a respawned worker gets only SIGKILL.
-    fn terminate(&self, select: Selection) -> Result<()> {
+    fn signal(&self, select: Selection, signal: Signal) -> Result<()> {
         let _ = self.set_frozen(true);
         let pids = select(self);
         for &pid in pids.iter().flatten() {
-            let _ = kill(pid.into(), Signal::SIGTERM);
+            let _ = kill(pid.into(), signal);
             // A stopped process handles SIGTERM only after SIGCONT.
             let _ = kill(pid.into(), Signal::SIGCONT);
         }

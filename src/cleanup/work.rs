@@ -2,10 +2,11 @@
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
+use super::cancel::CancelToken;
 use super::guard::{CleanupAction, Guard};
 use crate::id::ProcessId;
 use crate::linux::process;
@@ -19,13 +20,15 @@ pub(crate) struct WorkDirectory {
     /// If set, `$PLAYDEAD_WORK` is a world-writable subdirectory, because a container may run as any user. Its parent has
     /// mode 0700, so other users of the host cannot reach it.
     pub(crate) is_for_containers: bool,
+    /// The names of directories to create in `$PLAYDEAD_WORK`, with the same access.
+    pub(crate) subdirectories: Vec<String>,
 }
 
 impl WorkDirectory {
     /// The random suffix keeps other users from creating the directory first.
     pub(crate) fn choose() -> Self {
         let name = format!("{PREFIX}{}-{:08x}", std::process::id(), fastrand::u32(..));
-        Self { path: std::env::temp_dir().join(name), is_for_containers: false }
+        Self { path: std::env::temp_dir().join(name), is_for_containers: false, subdirectories: Vec::new() }
     }
 
     /// The directory that `runner` has given to a running command. A command can change its environment, so the
@@ -35,10 +38,8 @@ impl WorkDirectory {
         let environment = String::from_utf8_lossy(&environment);
         let assignment = format!("{}=", Self::VARIABLE);
         let value = environment.split('\0').find_map(|entry| entry.strip_prefix(&assignment))?;
-        let name = Path::new(value).iter().rfind(|name| *name != OPEN_SUBDIRECTORY)?.to_str()?;
-        if !name.starts_with(&format!("{PREFIX}{runner}-")) {
-            return None;
-        }
+        let prefix = format!("{PREFIX}{runner}-");
+        let name = value.rsplit('/').find(|name| name.starts_with(&prefix))?;
 
         let path = std::env::temp_dir().join(name);
         let metadata = path.symlink_metadata().ok()?;
@@ -57,15 +58,31 @@ impl WorkDirectory {
         }
 
         let shared = self.shared_part(self.path.clone());
+        let mut inner: Vec<_> = self.subdirectories.iter().map(|name| shared.join(name)).collect();
         if self.is_for_containers {
-            fs::create_dir(&shared)?;
-            fs::set_permissions(&shared, Permissions::from_mode(0o777))?;
+            inner.insert(0, shared);
         }
+        for directory in &inner {
+            fs::create_dir(directory)?;
+            let mode = if self.is_for_containers { 0o777 } else { 0o700 };
+            fs::set_permissions(directory, Permissions::from_mode(mode))?;
+        }
+
+        // The user must not be able to enter before the last change.
         if let Some(user) = privilege.user() {
-            lchown(&shared, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
-            lchown(&self.path, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
+            for directory in inner.iter().chain([&self.path]) {
+                lchown(directory, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
+            }
         }
         Ok(())
+    }
+
+    /// Removes the directory before the end of the run. After an error, the guard tries again and reports it.
+    pub(crate) fn remove(&self, guard: &Guard) {
+        let remove = CleanupAction::Remove(self.path.clone());
+        if guard.is_pending(&remove) && remove.execute(None, &CancelToken::new()).is_ok() {
+            let _ = guard.done(&remove);
+        }
     }
 
     /// The path without the symbolic links in `$TMPDIR`. A command could replace the last component, so that stays.

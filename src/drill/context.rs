@@ -4,19 +4,27 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use serde::Serialize;
 
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{Guard, Script};
 use crate::cleanup::work::WorkDirectory;
 use crate::cluster::Aliases;
-use crate::drill::etcd::Etcd;
+use crate::drill::container::SHARED_VARIABLE;
+use crate::drill::etcd::{Etcd, ServiceHost};
 use crate::drill::spec::Drill;
 use crate::fault::{FaultRequest, HitCheck};
-use crate::inject::Sockets;
+use crate::inject::{NetnsSelector, Sockets};
 use crate::linux::process::privilege::Privilege;
-use crate::ops::{self, Executor, Injection, PrepareOptions, Prepared, Subject, Subjects, Targets};
-use crate::record::Record;
+use crate::ops::{self, Executor, Injection, PrepareOptions, Prepared, Subject, Subjects, TargetSelector, Targets};
+use crate::record::{Event, Record, RoundReport};
+use crate::recorded_run::Failure;
 use crate::recorded_run::faults::Faults;
+
+/// With this variable, the record also gets each recording. `scripts/record-drills` makes test fixtures of them.
+const SAVE_RECORDINGS: &str = "PLAYDEAD_TEST_RECORDINGS";
+/// The part of a pair's work directory that both copies use.
+pub(super) const SHARED_SUBDIRECTORY: &str = "shared";
 
 /// A drill that has at least one target.
 pub(crate) struct Setup {
@@ -50,7 +58,35 @@ pub(super) struct RoundContext<'a> {
     pub(super) step: String,
 }
 
+impl RoundContext<'_> {
+    /// Returns the reasons of a round that fails the drill.
+    pub(super) fn record_report(&self, report: RoundReport) -> Result<(), Failure> {
+        let report = self.setup.drill.gate.apply(report);
+        let result = if report.fails_drill() { Err(Failure::Unmet(report.reasons.join("; "))) } else { Ok(()) };
+        self.record.add(Event::Round(Box::new(report)));
+        result
+    }
+
+    pub(super) fn save_recording(&self, round: &str, recording: &impl Serialize) -> Result<()> {
+        if std::env::var_os(SAVE_RECORDINGS).is_some() {
+            self.record.file(format!("output/{}.json", self.step), &serde_json::to_vec(&(round, recording))?);
+        }
+        Ok(())
+    }
+}
+
 impl Setup {
+    /// The setup of `--etcd`, whose peers are the members.
+    pub(crate) fn on_etcd(mut drill: Drill, executor: Executor, etcd: Etcd, privilege: Privilege) -> Result<Self> {
+        drill.request.peers = etcd.peers_of(&etcd.names()).into();
+        // etcd never connects to its clients.
+        drill.request.connects_to = Some(Vec::new());
+        if drill.selectors.is_empty() {
+            drill.selectors.push(TargetSelector::Namespace(NetnsSelector::Here));
+        }
+        Self::new(drill, executor, Some(etcd), privilege)
+    }
+
     pub(crate) fn new(drill: Drill, executor: Executor, etcd: Option<Etcd>, privilege: Privilege) -> Result<Self> {
         let directory = std::env::current_dir().context("cannot read the working directory")?;
         let mut work = WorkDirectory::choose();
@@ -111,6 +147,34 @@ impl Setup {
         if let Some(options) = &self.drill.etcd {
             env.insert("PLAYDEAD_JOB".into(), options.job.to_string());
         }
+        if self.drill.pair().is_some()
+            && let Some(host) = self.etcd.as_ref().and_then(|etcd| etcd.service_hosts().first())
+        {
+            // The start script is the same for one copy and for two.
+            env.extend(copy_variables(host, self.work.value(), self.work.value()));
+        }
         Script { command: String::new(), env, directory: self.directory.clone(), via: None, as_caller: false }
     }
+
+    /// The same for one of two copies.
+    pub(super) fn script_template_on(&self, host: &ServiceHost) -> Script {
+        let mut script = self.script_template();
+        script.env.extend(copy_variables(host, self.work_of(&host.name), self.work_of(SHARED_SUBDIRECTORY)));
+        // An inherited value would be the same for both copies.
+        script.env.insert("HOSTNAME".into(), host.name.clone());
+        script
+    }
+
+    pub(super) fn work_of(&self, subdirectory: &str) -> String {
+        format!("{}/{subdirectory}", self.work.value())
+    }
+}
+
+fn copy_variables(host: &ServiceHost, own_directory: String, shared_directory: String) -> [(String, String); 4] {
+    [
+        ("PLAYDEAD_COPY".into(), host.name.clone()),
+        ("PLAYDEAD_ADDRESS".into(), host.address.to_string()),
+        (WorkDirectory::VARIABLE.into(), own_directory),
+        (SHARED_VARIABLE.into(), shared_directory),
+    ]
 }

@@ -24,19 +24,24 @@ use crate::recorded_run::{Failure, RunContext};
 const SHARED_FILES_ADVICE: &str = "with --jobs, several copies of the service run at once; if they share a fixed path, \
      move it into $PLAYDEAD_WORK, or omit --jobs";
 
+/// What all jobs of a drill share.
+pub(super) struct Run<'a> {
+    /// Has the rounds of all jobs.
+    pub(super) whole: &'a Drill,
+    pub(super) record: &'a Record,
+    pub(super) cancel: &'a CancelToken,
+    /// There is only one, and so also one marker.
+    pub(super) guard: &'a Guard,
+    pub(super) shared: Shared,
+    /// Set after an error in any job. No job starts another step then.
+    pub(super) is_broken: AtomicBool,
+}
+
 pub(super) struct Job<'a> {
     /// Counted from 1. `None` if this is the only job.
     pub(super) number: Option<usize>,
-    /// Has the rounds of all jobs.
-    pub(super) whole: &'a Drill,
+    pub(super) run: &'a Run<'a>,
     pub(super) setup: &'a Setup,
-    pub(super) record: &'a Record,
-    pub(super) cancel: &'a CancelToken,
-    /// All jobs share it, and so also its marker.
-    pub(super) guard: &'a Guard,
-    pub(super) shared: &'a Shared,
-    /// Set after an error in any job. No job starts another step then.
-    pub(super) is_broken: &'a AtomicBool,
 }
 
 /// How one round has ended.
@@ -48,12 +53,18 @@ pub(super) struct RoundEnd {
     pub(super) error: Option<Error>,
 }
 
+impl Run<'_> {
+    pub(super) fn has_ended(&self) -> bool {
+        self.cancel.is_cancelled() || self.is_broken.load(Ordering::Relaxed)
+    }
+}
+
 impl Job<'_> {
     /// Returns an error if the job cannot start. The errors in the list are those of its cleanup.
     pub(super) fn run(&self) -> Result<Vec<Result<RoundEnd>>> {
         let Some(etcd) = &self.setup.etcd else { return Ok(self.run_all()) };
         let ends = self.run_on_one_service(etcd);
-        self.is_broken.fetch_or(ends.is_err(), Ordering::Relaxed);
+        self.run.is_broken.fetch_or(ends.is_err(), Ordering::Relaxed);
         ends
     }
 
@@ -68,7 +79,7 @@ impl Job<'_> {
             let tasks = batch.iter().map(|round| {
                 move || {
                     self.run_step(&round.describe(), round.number.to_string(), |context| {
-                        round.run(context, self.shared)
+                        round.run(context, &self.run.shared)
                     })
                 }
             });
@@ -99,7 +110,7 @@ impl Job<'_> {
     fn run_without_fault(&self, service: &mut EtcdRounds) -> Result<RoundEnd> {
         let title = self.number.map_or(NO_FAULT.into(), |job| format!("{NO_FAULT} (job {job})"));
         let step = step_id(1, self.number.unwrap_or(1));
-        let mut end = self.run_turn(&title, step, |context| service.run(None, context, self.shared))?;
+        let mut end = self.run_turn(&title, step, |context| service.run(None, context, &self.run.shared))?;
         if self.number.is_some() {
             end.error = end.error.map(advise_on_shared_files);
         }
@@ -109,14 +120,14 @@ impl Job<'_> {
     /// Further turns of round 2 are the steps 2.2, 2.3.
     fn run_with_faults(&self, service: &mut EtcdRounds) -> Vec<Result<RoundEnd>> {
         let mut ends = Vec::new();
-        for (number, &plan) in (2..).zip(self.whole.etcd_plans()) {
+        for (number, &plan) in (2..).zip(self.run.whole.etcd_plans()) {
             if !self.setup.drill.etcd_plans().iter().any(|own| own.name == plan.name) {
                 continue;
             }
             for turn in 1.. {
                 let step = step_id(number, turn);
-                ends.push(self.run_turn(plan.name, step, |context| service.run(Some(plan), context, self.shared)));
-                if self.has_ended() || !service.has_pending_turn() {
+                ends.push(self.run_turn(plan.name, step, |context| service.run(Some(plan), context, &self.run.shared)));
+                if self.run.has_ended() || !service.has_pending_turn() {
                     break;
                 }
             }
@@ -132,37 +143,36 @@ impl Job<'_> {
     ) -> Result<RoundEnd> {
         let end = self.run_step(title, step, execute);
         // The service must not go on under a fault that could not be healed.
-        self.is_broken.fetch_or(end.is_err(), Ordering::Relaxed);
+        self.run.is_broken.fetch_or(end.is_err(), Ordering::Relaxed);
 
         let mut end = end?;
         if let Some(job) = self.number
-            && !self.cancel.is_cancelled()
+            && !self.run.cancel.is_cancelled()
             && let Some(error) = end.error.take()
         {
             // The drill's last line has only one job's error, and waits for the turns of the others.
-            self.record.note(format!("stopping after the running rounds, because job {job} had an error: {error:#}"));
+            self.run
+                .record
+                .note(format!("stopping after the running rounds, because job {job} had an error: {error:#}"));
             end.error = Some(error.context(format!("job {job}")));
         }
         Ok(end)
     }
 
-    fn has_ended(&self) -> bool {
-        self.cancel.is_cancelled() || self.is_broken.load(Ordering::Relaxed)
-    }
-
     /// Returns an error if the round's faults could not be healed.
-    fn run_step(
+    pub(super) fn run_step(
         &self,
         title: &str,
         step: String,
         execute: impl FnOnce(&RoundContext) -> Result<(), Failure>,
     ) -> Result<RoundEnd> {
-        let &Self { setup, cancel, guard, .. } = self;
-        if self.has_ended() {
+        let setup = self.setup;
+        let &Run { cancel, guard, .. } = self.run;
+        if self.run.has_ended() {
             return Ok(RoundEnd::default());
         }
 
-        let record = &self.record.for_step(&step);
+        let record = &self.run.record.for_step(&step);
         let run_context = RunContext::new(&setup.executor.cluster).without_problem_notes().without_replacement_notes();
         let faults = &Faults::new(&run_context, record, cancel)?;
         let context = RoundContext { setup, record, cancel, faults, guard, step };
@@ -188,13 +198,13 @@ impl Job<'_> {
 
         let result = execute(context);
 
-        let failed = Failure::describe(&result, self.cancel);
+        let failed = Failure::describe(&result, self.run.cancel);
         context.record.add(Event::End { took_ms: start.elapsed().as_secs_f64() * 1e3, failed: failed.clone() });
         // This updates the record's views.
-        self.record.set_step(None);
+        self.run.record.set_step(None);
 
         let error = result.err().and_then(Failure::into_error);
-        self.is_broken.fetch_or(error.is_some(), Ordering::Relaxed);
+        self.run.is_broken.fetch_or(error.is_some(), Ordering::Relaxed);
         let step = context.step.clone();
         RoundEnd { failed: failed.map(|reason| format!("step {step}, {title}: {reason}")), step, error }
     }

@@ -3,37 +3,42 @@
 //! `spec` derives the rounds from the options, and `check` validates their faults. `split` divides the rounds of
 //! `--etcd` among the jobs, and `job` schedules them. `round` executes one, `client` records what the client does, and
 //! `judge` turns that into a result. `gate` decides whether the result counts. `etcd` is the cluster of `--etcd`.
+//! `pair` runs the rounds of `--leads`, which have two copies of the service.
 
 mod check;
 mod client;
 mod container;
 mod context;
+mod diagnosis;
 mod etcd;
 mod gate;
 mod job;
 mod judge;
+mod pair;
+mod pair_jobs;
 mod round;
 mod spec;
 mod split;
 
-use std::sync::atomic::AtomicBool;
-
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 pub(crate) use self::check::{check, list_etcd_rounds};
 pub(crate) use self::container::{ContainerCommand, EngineName, Placement};
 pub(crate) use self::context::Setup;
 pub(crate) use self::etcd::{Etcd, Forward, LabConditions, RequestNamespace, check_space_for_labs};
 pub(crate) use self::gate::Gate;
-use self::job::{Job, RoundEnd};
+use self::job::{Job, RoundEnd, Run};
 #[cfg(test)]
 pub(crate) use self::judge::etcd::Recording;
+#[cfg(test)]
+pub(crate) use self::judge::pair::PairRecording;
+pub(crate) use self::pair::PairLabs;
 use self::round::Shared;
 pub(crate) use self::spec::{
-    Drill, DrillKind, EtcdOptions, Judge, Limits, Pattern, Patterns, Plan, Request, Service, Victims,
+    BASELINE_KIND, Drill, DrillKind, EtcdOptions, Judge, Limits, PairFailure, PairOptions, Pattern, Patterns, Plan,
+    Request, Service, Victims,
 };
 use crate::cleanup::cancel::CancelToken;
-use crate::cleanup::guard::Guard;
 use crate::cleanup::restore::execute_pending;
 use crate::fault::joined;
 use crate::linux::thread::at_once;
@@ -45,10 +50,15 @@ pub(crate) const DRILL_NAME: &str = "drill";
 
 /// Runs the rounds, then ends what their commands have left running. `setups` has one entry for each part of
 /// [`Drill::split`]. Returns an error only if the drill cannot start.
-pub(crate) fn run(drill: &Drill, setups: &[Setup], record: &Record, cancel: &CancelToken) -> Result<Ended> {
-    let (first, others) = setups.split_first().context("internal error: the drill has no job")?;
-    let guard = &begin(record, header(drill), &first.work, &first.privilege)?;
-    for setup in others {
+pub(crate) fn run(
+    drill: &Drill,
+    mut setups: Vec<Setup>,
+    pair_labs: Option<&PairLabs>,
+    record: &Record,
+    cancel: &CancelToken,
+) -> Result<Ended> {
+    let guard = &begin(record, header(drill))?;
+    for setup in &setups {
         setup.work.create(guard, &setup.privilege)?;
     }
     for text in drill.notes() {
@@ -56,9 +66,22 @@ pub(crate) fn run(drill: &Drill, setups: &[Setup], record: &Record, cancel: &Can
     }
     record.zero();
 
+    let run = &Run { whole: drill, record, cancel, guard, shared: Shared::default(), is_broken: false.into() };
+    let mut results = run_jobs(run, &setups);
+    let mut work_files = open_work_files(&setups, record);
+    if let Some(labs) = pair_labs
+        && !drill.pair_rounds().is_empty()
+    {
+        // Each pair has its own lab, and needs the disk space of these.
+        for setup in &mut setups {
+            setup.etcd = None;
+        }
+        results.extend(run.run_pairs(labs, &mut work_files));
+    }
+
     let mut ends = Vec::new();
     let mut cleanup_errors = Vec::new();
-    for end in run_jobs(drill, setups, record, cancel, guard) {
+    for end in results {
         match end {
             Ok(end) => ends.push(end),
             Err(error) => cleanup_errors.push(error),
@@ -68,7 +91,6 @@ pub(crate) fn run(drill: &Drill, setups: &[Setup], record: &Record, cancel: &Can
     let failed = ends.iter().filter_map(|end| end.failed.clone()).collect();
     let first_error = ends.into_iter().find_map(|end| end.error);
 
-    let work_files = open_work_files(setups, record);
     match execute_pending(guard, &cancel.second()) {
         Ok(results) => cleanup_errors.extend(results.into_iter().filter_map(|(_, result)| result.err())),
         Err(error) => cleanup_errors.push(error),
@@ -76,23 +98,15 @@ pub(crate) fn run(drill: &Drill, setups: &[Setup], record: &Record, cancel: &Can
     Ok(finish(record, first_error, failed, cleanup_errors, work_files, cancel))
 }
 
-fn run_jobs(
-    whole: &Drill,
-    setups: &[Setup],
-    record: &Record,
-    cancel: &CancelToken,
-    guard: &Guard,
-) -> Vec<Result<RoundEnd>> {
-    let shared = &Shared::default();
-    let is_broken = &AtomicBool::new(false);
+fn run_jobs(run: &Run, setups: &[Setup]) -> Vec<Result<RoundEnd>> {
     let mut tasks = Vec::new();
     for (number, setup) in (1..).zip(setups) {
         let number = (setups.len() > 1).then_some(number);
         if let Some(number) = number {
             let rounds = joined(setup.drill.etcd_plans().iter().map(|plan| plan.name), ", ");
-            record.note(format!("job {number} runs {rounds}"));
+            run.record.note(format!("job {number} runs {rounds}"));
         }
-        let job = Job { number, whole, setup, record, cancel, guard, shared, is_broken };
+        let job = Job { number, run, setup };
         tasks.push(move || job.run());
     }
 

@@ -19,9 +19,10 @@ const DEAD_PROCESS_COST: usize = 5;
 const START_COST: usize = 2;
 
 impl Drill {
-    /// Returns one serial drill for each job of `--etcd`. Each has at least one round.
+    /// Returns one serial drill for each job of `--etcd`. Each has at least one round with one copy.
     pub(crate) fn split(&self) -> Vec<Self> {
         let options = match &self.etcd {
+            Some(options) if options.plans.is_empty() => return Vec::new(),
             Some(options) if self.jobs > 1 => options,
             _ => return vec![self.clone()],
         };

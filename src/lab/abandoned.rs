@@ -97,6 +97,6 @@ fn remove(lab: &str, nodes: &[Node], find_work: FindWork) -> Result<()> {
 
 fn work_directory(lab: &str, nodes: &[Node], find_work: FindWork) -> Option<PathBuf> {
     let drill = ProcessId(fs::read_to_string(lock_path(lab)).ok()?.trim().parse().ok()?);
-    let agent = nodes.iter().find(|node| node.role == Role::Agent)?;
-    processes(agent).iter().find_map(|process| find_work(drill, process.pid))
+    let hosts = nodes.iter().filter(|node| node.role.is_for_clients());
+    hosts.flat_map(processes).find_map(|process| find_work(drill, process.pid))
 }

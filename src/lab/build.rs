@@ -123,7 +123,7 @@ fn make_node(layout: &Layout, role: Role) -> Result<()> {
                 }
             }
         }
-        Role::Agent | Role::Etcd(_) => {}
+        Role::Agent | Role::Etcd(_) | Role::Copy(_) => {}
     }
     RouteSocket::open(&ns)?.set_up("lo")
 }

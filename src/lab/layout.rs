@@ -8,6 +8,7 @@
 //! | `agent` | `10.77.0.10`, `fd77::10` | `10.78.0.10`, `fd78::10` |
 //! | `router` | | `10.77.0.1`, `fd77::1` and `10.78.0.1`, `fd78::1` |
 //! | `switch` | none | none |
+//! | `copy1`, `copy2`, only for `drill --leads` | `10.77.0.21`, `fd77::21`, ... | the same |
 
 use std::fmt::{self, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -22,6 +23,8 @@ pub const DEFAULT_NAME: &str = "lab";
 pub const PRIVATE_PREFIX: &str = "private-drill-";
 /// Maximum number of etcd members. More than seven are not useful with etcd.
 pub const MOST_MEMBERS: u8 = 9;
+/// The number of hosts that `drill --leads` adds to its lab.
+const COPIES: u8 = 2;
 const LONGEST_NAME: usize = 32;
 
 /// The role of a node. Its text form is the node's name.
@@ -35,6 +38,8 @@ pub enum Role {
     Agent,
     /// A member of the etcd cluster, counted from 1.
     Etcd(u8),
+    /// The host of one copy of a drill's service, counted from 1.
+    Copy(u8),
 }
 
 /// One of the two Ethernet segments.
@@ -49,22 +54,23 @@ pub(super) enum Segment {
 impl Role {
     /// Returns the role of the node with this name.
     pub fn named(name: &str) -> Option<Self> {
-        match name {
-            "switch" => Some(Self::Switch),
-            "router" => Some(Self::Router),
-            "agent" => Some(Self::Agent),
-            _ => Self::every().find(|role| matches!(role, Self::Etcd(_)) && role.to_string() == name),
-        }
+        Self::every().find(|role| role.to_string() == name)
     }
 
     /// Every role that any lab could have.
     pub fn every() -> impl Iterator<Item = Self> {
-        [Self::Switch, Self::Router, Self::Agent].into_iter().chain((1..=MOST_MEMBERS).map(Self::Etcd))
+        let members = (1..=MOST_MEMBERS).map(Self::Etcd);
+        [Self::Switch, Self::Router, Self::Agent].into_iter().chain(members).chain((1..=COPIES).map(Self::Copy))
     }
 
     /// Whether etcd runs on it.
     pub fn is_etcd(self) -> bool {
         matches!(self, Self::Etcd(_))
+    }
+
+    /// Whether a drill's service can run on it.
+    pub(crate) fn is_for_clients(self) -> bool {
+        matches!(self, Self::Agent | Self::Copy(_))
     }
 
     /// The addresses on one segment, IPv4 first.
@@ -74,6 +80,7 @@ impl Role {
             Self::Router => 1,
             Self::Agent => 10,
             Self::Etcd(number) => 10 + number,
+            Self::Copy(number) => 20 + number,
         };
         let (net4, net6) = match segment {
             Segment::Switch => (77, 0xfd77),
@@ -94,6 +101,7 @@ impl fmt::Display for Role {
             Self::Router => f.write_str("router"),
             Self::Agent => f.write_str("agent"),
             Self::Etcd(number) => write!(f, "etcd{number}"),
+            Self::Copy(number) => write!(f, "copy{number}"),
         }
     }
 }
@@ -107,6 +115,8 @@ pub struct Layout {
     pub members: u8,
     /// Whether the agent is on a segment of its own, behind a router.
     pub routed: bool,
+    /// Whether it has a host for each copy of a drill's service.
+    pub(crate) has_copies: bool,
 }
 
 impl Layout {
@@ -117,7 +127,7 @@ impl Layout {
     pub fn new(name: &str, members: u8, routed: bool) -> Result<Self> {
         check_name(name)?;
         ensure!((1..=MOST_MEMBERS).contains(&members), "a lab needs 1 to {MOST_MEMBERS} etcd members, got {members}");
-        Ok(Self { name: name.to_owned(), members, routed })
+        Ok(Self { name: name.to_owned(), members, routed, has_copies: false })
     }
 
     /// Its nodes; the switch is the first, since the others are plugged into it.
@@ -125,6 +135,7 @@ impl Layout {
         let exists = |role: &Role| match role {
             Role::Router => self.routed,
             Role::Etcd(number) => *number <= self.members,
+            Role::Copy(_) => self.has_copies,
             Role::Switch | Role::Agent => true,
         };
         Role::every().filter(exists).collect()
@@ -141,7 +152,7 @@ impl Layout {
             Role::Switch => &[],
             Role::Router => &[Segment::Switch, Segment::Agent],
             Role::Agent if self.routed => &[Segment::Agent],
-            Role::Agent | Role::Etcd(_) => &[Segment::Switch],
+            Role::Agent | Role::Etcd(_) | Role::Copy(_) => &[Segment::Switch],
         }
     }
 
@@ -233,6 +244,7 @@ mod tests {
         assert_eq!(texts(&flat, Role::Etcd(1)), ["10.77.0.11", "fd77::11"]);
         assert_eq!(texts(&flat, Role::Etcd(9)), ["10.77.0.19", "fd77::19"]);
         assert_eq!(texts(&flat, Role::Agent), ["10.77.0.10", "fd77::10"]);
+        assert_eq!(texts(&flat, Role::Copy(2)), ["10.77.0.22", "fd77::22"]);
         assert_eq!(texts(&flat, Role::Switch), [""; 0]);
         let routed = Layout::new("lab", 3, true).unwrap();
         assert_eq!(texts(&routed, Role::Agent), ["10.78.0.10", "fd78::10"]);

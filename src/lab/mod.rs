@@ -34,5 +34,5 @@ pub use nodes::{Node, choose, find, labs, log_directory, node, nodes};
 pub(crate) use proxy::unset_proxies_in;
 pub(crate) use space::check_disk_space;
 pub use status::{EtcdStatus, NodeStatus, status};
-pub(crate) use up::up_with_flags;
 pub use up::{Made, Options, up};
+pub(crate) use up::{find_etcd, up_with_flags};

@@ -88,7 +88,7 @@ pub fn labs() -> Vec<String> {
 pub fn nodes(lab: &str) -> Vec<Node> {
     let roles: Vec<_> = Role::every().filter(|role| is_ours(lab, *role)).collect();
     let routed = roles.contains(&Role::Router);
-    let layout = Layout { name: lab.to_owned(), members: MOST_MEMBERS, routed };
+    let layout = Layout { name: lab.to_owned(), members: MOST_MEMBERS, routed, has_copies: true };
     roles.into_iter().map(|role| Node::of(&layout, role)).collect()
 }
 

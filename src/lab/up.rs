@@ -1,6 +1,6 @@
 //! Creates a lab and starts its cluster.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
@@ -55,13 +55,17 @@ type MemberFlags<'a> = &'a dyn Fn(&Node) -> Vec<String>;
 
 /// Like [`up`], with flags that differ between the members.
 pub(crate) fn up_with_flags(options: &Options, member_flags: MemberFlags, cancelled: &AtomicBool) -> Result<Made> {
-    let path = etcd::find(options.etcd.as_deref())?;
-    let binary = etcd::inspect(path, &options.etcd_flags)?;
+    let binary = find_etcd(options.etcd.as_deref(), &options.etcd_flags)?;
     let has_net_admin = Rights::read()?.has(Capability::NetAdmin);
     ensure!(has_net_admin, "a lab needs CAP_NET_ADMIN to create its links; {}", remedy::text(Capability::NetAdmin));
     check_disk_space(options.layout.roles().iter().filter(|role| role.is_etcd()).count())?;
     build::claim(&options.layout)?;
     make(options, member_flags, binary, cancelled).map_err(|error| undo(&options.layout, &error, false))
+}
+
+/// Fails if etcd is missing, or does not know one of the flags.
+pub(crate) fn find_etcd(program: Option<&Path>, flags: &[String]) -> Result<EtcdBinary> {
+    etcd::inspect(etcd::find(program)?, flags)
 }
 
 fn make(options: &Options, member_flags: MemberFlags, binary: EtcdBinary, cancelled: &AtomicBool) -> Result<Made> {

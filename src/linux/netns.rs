@@ -14,6 +14,7 @@ use nix::fcntl::{Flock, FlockArg};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
+use nix::unistd::sethostname;
 use serde::{Deserialize, Serialize};
 
 use super::file;
@@ -60,6 +61,8 @@ pub struct NetNs {
     /// A container's `/etc` files, by name and content. They are copies, because a mount from another mount namespace
     /// cannot be bound here.
     etc_copies: Vec<(&'static str, Vec<u8>)>,
+    /// See [`with_host_name`](Self::with_host_name).
+    host_name: Option<String>,
 }
 
 /// Lets another process open the same namespace with the same `/etc` files. It reveals none of their content.
@@ -137,7 +140,7 @@ impl NetNs {
         let kind = unsafe { ns_get_nstype(file.as_raw_fd()) };
         match kind {
             Ok(kind) if kind == CloneFlags::CLONE_NEWNET.bits() => {
-                Ok(Self { file, path: path.to_owned(), etc: None, etc_copies: Vec::new() })
+                Ok(Self { file, path: path.to_owned(), etc: None, etc_copies: Vec::new(), host_name: None })
             }
             Ok(_) => bail!("{} is a namespace, but not a network namespace", path.display()),
             Err(_) => bail!("{} is not a network namespace", path.display()),
@@ -150,7 +153,7 @@ impl NetNs {
         #[expect(unsafe_code, reason = "the ioctl has no safe wrapper")]
         let file = unsafe { socket_get_netns(socket.as_raw_fd()).map(|fd| File::from_raw_fd(fd)) };
         let file = file.context("cannot open the network namespace of a socket")?;
-        Ok(Self { file, path: PathBuf::new(), etc: None, etc_copies: Vec::new() })
+        Ok(Self { file, path: PathBuf::new(), etc: None, etc_copies: Vec::new(), host_name: None })
     }
 
     /// Whether the initial user namespace owns it. False if the kernel does not report the owner.
@@ -230,6 +233,7 @@ impl NetNs {
             path: self.path.clone(),
             etc: self.etc.clone(),
             etc_copies: self.etc_copies.clone(),
+            host_name: self.host_name.clone(),
         })
     }
 
@@ -256,7 +260,7 @@ impl NetNs {
     /// Like [`run`](Self::run), but with the namespace's own `/etc/hosts`, `/etc/resolv.conf` and other files from
     /// `/etc/netns/NAME`. Use it to resolve names and start programs. `/sys` stays the caller's.
     pub fn run_with_etc<T: Send>(&self, f: impl FnOnce() -> T + Send) -> Result<T> {
-        if self.etc.is_none() && self.etc_copies.is_empty() {
+        if self.etc.is_none() && self.etc_copies.is_empty() && self.host_name.is_none() {
             return self.run(f);
         }
         on_own_thread("netns", || {
@@ -269,6 +273,11 @@ impl NetNs {
                 mount_copies(&self.etc_copies)?;
             }
             hide_nscd()?;
+            if let Some(name) = &self.host_name {
+                unshare(CloneFlags::CLONE_NEWUTS | CloneFlags::CLONE_NEWIPC)
+                    .context("cannot create a UTS namespace")?;
+                sethostname(name).context("cannot set the host name")?;
+            }
             Ok(f())
         })
     }
@@ -284,6 +293,13 @@ impl NetNs {
         let text = copied.or_else(|| std::fs::read(own.as_deref().unwrap_or(Path::new("/etc/hosts"))).ok());
         self.etc_copies.push(("hosts", [lines.as_bytes(), &text.unwrap_or_default()].concat()));
         self
+    }
+
+    /// Makes each [`run_with_etc`](Self::run_with_etc) use this host name, and System V IPC objects that end with its
+    /// last process, as they do when a host dies.
+    #[must_use]
+    pub(crate) fn with_host_name(self, name: &str) -> Self {
+        Self { host_name: Some(name.to_owned()), ..self }
     }
 
     fn enter(&self) -> Result<()> {

@@ -39,7 +39,7 @@ pub fn start_in<'scope, T: Send + 'scope>(
 ///
 /// # Errors
 /// Fails if the thread cannot be started, or panics.
-pub(super) fn on_own_thread<T: Send>(name: &str, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+pub(crate) fn on_own_thread<T: Send>(name: &str, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     fn run(name: &str, work: Task) -> Result<()> {
         thread::scope(|scope| {
             drop(Builder::new().name(name.into()).spawn_scoped(scope, work).context(NO_MORE)?.join());

@@ -122,6 +122,9 @@ pub(crate) enum Event {
         errors: Vec<[f64; 2]>,
         gaps: Vec<[f64; 2]>,
         marks: Vec<Mark>,
+        /// Only in a round with two copies.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        copies: Vec<CopySpans>,
         output: String,
     },
     Round(Box<RoundReport>),
@@ -136,6 +139,13 @@ pub(crate) enum Event {
 pub(crate) struct Mark {
     pub(crate) ms: f64,
     pub(crate) text: &'static str,
+}
+
+/// When a copy of a service has led.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub(crate) struct CopySpans {
+    pub(crate) name: String,
+    pub(crate) leads: Vec<[f64; 2]>,
 }
 
 impl Event {

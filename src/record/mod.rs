@@ -20,9 +20,11 @@ mod timed_output;
 mod timeline;
 mod writer;
 
-pub(crate) use event::{Event, FORMAT, HealthEvidence, Mark, MemberState, Observed, RunResult, Stamped};
+pub(crate) use event::{CopySpans, Event, FORMAT, HealthEvidence, Mark, MemberState, Observed, RunResult, Stamped};
 pub(crate) use plain::{cut, json, line, plain};
-pub(crate) use round::{EtcdRound, EvidenceKind, MemberRoles, RoundReport, RoundResult, StuckConnection};
+pub(crate) use round::{
+    CopyReport, EtcdRound, EvidenceKind, MemberRoles, PairRound, RoundReport, RoundResult, StuckConnection,
+};
 pub(crate) use round_text::INSIDE_RECORD;
 pub(crate) use story::{DrillReport, background_failure, step_order};
 pub(crate) use timed_output::OutputSample;

@@ -122,6 +122,36 @@ pub(crate) struct EtcdRound {
     pub(crate) failed_check: Option<CheckKind>,
     /// Whether the round is untested because drill cannot apply it to this cluster.
     pub(crate) unavailable: bool,
+    #[serde(flatten)]
+    pub(crate) pair: Option<PairRound>,
+}
+
+/// What a round of `--leads` adds to that.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub(crate) struct PairRound {
+    pub(crate) ttl_ms: f64,
+    /// The copy that led when the failure began.
+    pub(crate) leader: String,
+    pub(crate) copies: Vec<CopyReport>,
+    pub(crate) both_led_ms: f64,
+    pub(crate) neither_led_ms: f64,
+    /// From the start of the failure until the standby led, if it did so before the kill.
+    pub(crate) takeover_ms: Option<f64>,
+    pub(crate) takeover_after_kill_ms: Option<f64>,
+    /// Whether the checks of the cut-off leader only timed out.
+    #[serde(rename = "step_down_unseen")]
+    pub(crate) is_step_down_unseen: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub(crate) struct CopyReport {
+    pub(crate) name: String,
+    /// `L`, `.`, `?` or `-` for each second, and `|` for the start and the end of the failure and for the kill.
+    pub(crate) each_second: String,
+    /// How it exited by itself, each time.
+    pub(crate) exits: Vec<String>,
+    /// What it printed last in a round that has not passed.
+    pub(crate) last_messages: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -196,6 +226,11 @@ impl RoundReport {
         let is_due_to_client = outcome.is_due_to_client();
         etcd.outcome = outcome;
         Self { result, is_due_to_client, reasons: wording.reasons, hint: wording.hint, etcd: Some(etcd), ..self }
+    }
+
+    /// `None` unless the round had two copies.
+    pub(crate) fn pair(&self) -> Option<&PairRound> {
+        self.etcd.as_ref()?.pair.as_ref()
     }
 
     /// Whether the round keeps the drill from passing.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::round::{EtcdRound, RoundReport, RoundResult, StuckConnection};
+use super::round::{EtcdRound, PairRound, RoundReport, RoundResult, StuckConnection};
 
 /// Shorter pauses are common on a busy machine, and get no remark.
 const NOTABLE_PAUSE_MS: f64 = 500.0;
@@ -112,6 +112,12 @@ impl RoundReport {
 
     /// The measurements and the remarks in one line.
     pub(super) fn summary(&self) -> String {
+        if let Some(pair) = self.pair() {
+            let strips = pair.copies.iter().map(|copy| format!("{} {}", copy.name, copy.each_second));
+            let parts = strips.chain([self.describe_result()]).chain(pair.describe_times()).chain(self.notes());
+            return parts.collect::<Vec<_>>().join("; ");
+        }
+
         let time = |ms: f64| format!("{:.2} s", ms / 1e3);
         let first_error = self.first_error_ms.zip(self.first_error.as_ref());
         let etcd = self.etcd.as_ref().filter(|etcd| !etcd.each_second.is_empty());
@@ -138,6 +144,23 @@ impl EtcdRound {
             lines.push("service: ...".into());
         }
         lines.extend(self.last_messages.iter().map(|message| format!("service: {message}")));
+        for copy in self.pair.iter().flat_map(|pair| &pair.copies) {
+            lines.extend(copy.exits.last().map(|exit| format!("{} {exit}", copy.name)));
+            lines.extend(copy.last_messages.iter().map(|message| format!("{}: {message}", copy.name)));
+        }
         lines
+    }
+}
+
+impl PairRound {
+    /// For how long both copies led, and neither. Leaves out a time that is zero.
+    pub(crate) fn describe_times(&self) -> Vec<String> {
+        let mut parts = Vec::new();
+        for (who, ms) in [("both", self.both_led_ms), ("neither", self.neither_led_ms)] {
+            if ms > 0.0 {
+                parts.push(format!("{who} led for {:.1} s", ms / 1e3));
+            }
+        }
+        parts
     }
 }

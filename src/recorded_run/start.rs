@@ -3,8 +3,6 @@
 use anyhow::Result;
 
 use crate::cleanup::guard::Guard;
-use crate::cleanup::work::WorkDirectory;
-use crate::linux::process::privilege::Privilege;
 use crate::record::{Event, FORMAT, Record};
 
 /// Describes a run at the top of its record.
@@ -20,14 +18,12 @@ pub(crate) struct Header {
     pub(crate) plan: Vec<[String; 2]>,
 }
 
-/// Starts the record and the cleanup process, and creates the work directory for commands that run with `privilege`.
-pub(crate) fn begin(record: &Record, header: Header, work: &WorkDirectory, privilege: &Privilege) -> Result<Guard> {
+/// Starts the record and the cleanup process.
+pub(crate) fn begin(record: &Record, header: Header) -> Result<Guard> {
     let Header { name, about, seed, replay, nodes, plan } = header;
     record.add(Event::Start { format: FORMAT.into(), scenario: name, about, seed, replay, nodes, plan });
     // Writes a first junit.xml, which reports an error until the run has finished.
     record.set_step(None);
 
-    let guard = Guard::start()?;
-    work.create(&guard, privilege)?;
-    Ok(guard)
+    Guard::start()
 }

@@ -10,10 +10,11 @@ use clap::{Arg, Args, ValueEnum};
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::drill_lab::{DrillLabArgs, ETCD};
+use super::drill_leads::{DrillLeadsArgs, check_command};
 use super::list::{List, ListParser, Trimmed, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use super::strict;
-use crate::drill::{DrillKind, EngineName, Judge, Pattern, Plan, Request};
+use crate::drill::{DrillKind, EngineName, Judge, LabConditions, PairFailure, PairOptions, Pattern, Plan, Request};
 use crate::error::Usage;
 use crate::fault::time::duration;
 use crate::fault::{
@@ -39,6 +40,7 @@ its connections. `playdead explain KIND` describes each of these failures.
 
 --etcd has its own rounds. By default, it runs all except restore in the private lab, and those up to all-restart on \
 your own cluster. long-outage and restore need the private lab. The start rounds need COMMAND, and always run last:";
+const PAIR_KINDS: &str = "--leads has these rounds with two copies. Without --request, they are the only default ones:";
 
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
@@ -226,6 +228,8 @@ pub(crate) struct DrillArgs {
     pub(crate) engine: Option<EngineName>,
     #[command(flatten)]
     pub(crate) lab: DrillLabArgs,
+    #[command(flatten)]
+    pub(crate) pair: DrillLeadsArgs,
     /// Lines that are successes [default: stdout].
     ///
     /// The pattern applies to stdout and stderr, after colors are removed. Other lines on stdout are then ignored. A
@@ -335,12 +339,14 @@ fn kind_names() -> Trimmed<PossibleValuesParser> {
             names.push(PossibleValue::new(plan.name).help(plan.help));
         }
     }
+    names.extend(PairFailure::ALL.map(|failure| PossibleValue::new(failure.name()).help(failure.help())));
     Trimmed(names.into())
 }
 
 fn kinds_long_help() -> String {
     let rounds: Vec<_> = Plan::all(true).iter().map(|plan| format!("  {:19}{}", plan.name, plan.help)).collect();
-    format!("{KINDS_HELP}.\n\n{KINDS_DETAILS}\n{}", rounds.join("\n"))
+    let pair_rounds = PairFailure::ALL.map(|failure| format!("  {:19}{}", failure.name(), failure.help()));
+    format!("{KINDS_HELP}.\n\n{KINDS_DETAILS}\n{}\n\n{PAIR_KINDS}\n{}", rounds.join("\n"), pair_rounds.join("\n"))
 }
 
 /// Returns the `HOST:PORT` of the URL.
@@ -350,13 +356,6 @@ fn etcd_url(text: &str) -> Result<String, String> {
         Err(error) if text.starts_with("etcd://") => Err(error),
         _ => Err("expected etcd://HOST:PORT with a member's client port; put `--` before a COMMAND".into()),
     }
-}
-
-fn check_command(text: &str) -> Result<String, String> {
-    if text.trim().is_empty() {
-        return Err("the command is empty; check for an empty shell variable".into());
-    }
-    Ok(text.to_owned())
 }
 
 fn find_kinds(option: &str, names: &[String]) -> Result<Vec<DrillKind>, Usage> {
@@ -373,6 +372,13 @@ fn find_plan(name: &str, has_private_lab: bool) -> Result<&'static Plan, Usage> 
     })
 }
 
+fn etcd_round_name(name: &str) -> Result<&'static str, Usage> {
+    match PairFailure::named(name) {
+        Some(failure) => Ok(failure.name()),
+        None => Ok(find_plan(name, true)?.name),
+    }
+}
+
 impl DrillArgs {
     /// The rounds of a drill of one peer: those of `--kinds`, or else the default and the accepted ones.
     pub(crate) fn peer_kinds(&self) -> Result<Vec<DrillKind>, Usage> {
@@ -382,11 +388,12 @@ impl DrillArgs {
         find_kinds("--kinds", &self.kinds)
     }
 
-    /// The same for `--etcd`.
+    /// The same for the rounds of `--etcd` that have one copy.
     pub(crate) fn plans(&self, has_private_lab: bool) -> Result<Vec<&'static Plan>, Usage> {
-        let mut plans = if self.kinds.is_empty() { Plan::defaults(has_private_lab) } else { Vec::new() };
+        let has_defaults = self.kinds.is_empty() && (self.pair.leads.is_none() || self.request.is_some());
+        let mut plans = if has_defaults { Plan::defaults(has_private_lab) } else { Vec::new() };
         let names = if self.kinds.is_empty() { &self.accept } else { &self.kinds };
-        for name in names {
+        for name in names.iter().filter(|name| PairFailure::named(name).is_none()) {
             let plan = find_plan(name, has_private_lab)?;
             if !plans.iter().any(|earlier| earlier.name == plan.name) {
                 plans.push(plan);
@@ -396,10 +403,31 @@ impl DrillArgs {
         Ok(plans)
     }
 
+    /// `None` without `--leads`.
+    pub(crate) fn pair_options(&self) -> Result<Option<PairOptions>, Usage> {
+        if self.pair.leads.is_none()
+            && let Some(failure) = self.kinds.iter().chain(&self.accept).find_map(|name| PairFailure::named(name))
+        {
+            return Err(Usage(format!("{} runs two copies, so it needs --leads", failure.name())));
+        }
+
+        let mut rounds = if self.kinds.is_empty() { PairFailure::ALL.into() } else { Vec::new() };
+        for failure in self.kinds.iter().filter_map(|name| PairFailure::named(name)) {
+            if !rounds.contains(&failure) {
+                rounds.push(failure);
+            }
+        }
+        Ok(self.pair.options(rounds))
+    }
+
+    pub(crate) fn lab_conditions(&self) -> LabConditions {
+        self.lab.conditions(self.pair.leads.is_some())
+    }
+
     /// The rounds of `--accept`, by their names in the report.
     pub(crate) fn accepted(&self) -> Result<Vec<&'static str>, Usage> {
         if self.etcd.is_some() {
-            return self.accept.iter().map(|name| Ok(find_plan(name, true)?.name)).collect();
+            return self.accept.iter().map(|name| etcd_round_name(name)).collect();
         }
         Ok(find_kinds("--accept", &self.accept)?.into_iter().map(DrillKind::name).collect())
     }

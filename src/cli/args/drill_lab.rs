@@ -82,12 +82,13 @@ impl DrillLabArgs {
         Ok(())
     }
 
-    pub(crate) fn conditions(&self) -> LabConditions {
+    pub(super) fn conditions(&self, has_copies: bool) -> LabConditions {
         LabConditions {
             binary: self.etcd_binary.clone(),
             has_tls: self.etcd_tls,
             has_auth: self.etcd_auth,
             has_host_names: self.etcd_host_names,
+            has_copies,
             flags: self.etcd_flag.clone(),
             forwards: self.forward.clone(),
         }

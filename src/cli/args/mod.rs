@@ -8,6 +8,7 @@ mod check;
 mod common;
 mod drill;
 mod drill_lab;
+mod drill_leads;
 mod fault;
 mod groups;
 mod kube;

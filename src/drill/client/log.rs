@@ -42,6 +42,8 @@ pub(in crate::drill) struct Log {
     pub(in crate::drill) resources: Resources,
     pub(in crate::drill) transcript: File,
     transcript_bytes: usize,
+    /// Starts the source of each line, if two copies share the transcript.
+    prefix: String,
 }
 
 /// What one process has printed, or the body of one response.
@@ -94,6 +96,23 @@ impl Log {
             resources: Resources::default(),
             transcript: unnamed_file().context("cannot create a temporary file for the client's output")?,
             transcript_bytes: 0,
+            prefix: String::new(),
+        })
+    }
+
+    /// The log of a round with two copies. It judges no lines.
+    pub(in crate::drill) fn of_pair() -> Result<Self> {
+        Self::new(Instant::now(), Some(Judge::Requests), Patterns::default())
+    }
+
+    /// A log that shares the start and the transcript of this one.
+    pub(super) fn for_copy(&self, name: &str) -> Result<Self> {
+        Ok(Self {
+            start: self.start,
+            messages: Some(Messages::default()),
+            transcript: self.transcript.try_clone()?,
+            prefix: format!("{name} "),
+            ..Self::of_pair()?
         })
     }
 
@@ -166,7 +185,7 @@ impl Log {
     /// Adds a line to the transcript. The verdict does not depend on it, so errors are ignored.
     pub(in crate::drill) fn write(&mut self, source: &str, text: &str) {
         if self.transcript_bytes <= MAX_TRANSCRIPT_BYTES {
-            let line = format!("{:8.3} {source}: {text}\n", self.start.elapsed().as_secs_f64());
+            let line = format!("{:8.3} {}{source}: {text}\n", self.start.elapsed().as_secs_f64(), self.prefix);
             self.transcript_bytes += line.len();
             let end = if self.transcript_bytes > MAX_TRANSCRIPT_BYTES { "[further output omitted]\n" } else { "" };
             let _ = self.transcript.write_all((line + end).as_bytes());

@@ -1,12 +1,15 @@
 //! Runs the client, reruns it when it exits, sends its requests, runs its checks and samples its sockets.
 
 mod checks;
+mod copy;
 mod exec;
 mod http;
+mod leads;
 mod log;
 mod messages;
 mod output;
 mod process;
+mod repeat;
 mod requests;
 mod resources;
 mod service;
@@ -17,14 +20,17 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::Result;
 
 pub(super) use self::checks::Check;
+pub(super) use self::copy::ServiceCopy;
 use self::exec::ExecWatch;
+pub(super) use self::leads::LeadsCheck;
 pub(super) use self::log::Log;
 use self::log::message;
 pub(super) use self::messages::Messages;
-use self::process::{Launcher, Party};
+use self::process::Launcher;
+pub(super) use self::repeat::CheckRun;
 pub(super) use self::requests::Overlap;
 use self::requests::Requests;
 pub(super) use self::resources::ResourceUse;
@@ -36,7 +42,7 @@ use crate::cleanup::cancel::CancelToken;
 use crate::drill::context::RoundContext;
 use crate::drill::etcd::Etcd;
 use crate::drill::judge::Observed;
-use crate::drill::spec::{Drill, Judge, Patterns};
+use crate::drill::spec::{Drill, Judge};
 use crate::linux::process::usage::Usage;
 use crate::linux::thread::lock;
 use crate::ops::{Inside, ObserverHandle};
@@ -118,6 +124,7 @@ impl Client {
             namespace,
             observer,
             healthy_endpoints: context.setup.etcd.as_ref().map(|etcd| etcd.endpoints_without(&[])),
+            observes_checks: context.setup.etcd.is_none(),
             tls_variables: Arc::new(Mutex::new(TlsVariables::new(tls_variables))),
             container_options: container_options.unwrap_or_default(),
         };
@@ -328,24 +335,7 @@ impl Client {
 
     /// Runs the command of `--setup` as a check. Call this before the first poll.
     pub(super) fn set_up(&mut self, command: &str, timeout: Duration, cancel: &CancelToken) -> Result<()> {
-        let log = Arc::clone(&self.log);
-        let on_line = move |_, line: &str, _| lock(&log).write("--setup output", line);
-        let mut process = self.launcher.spawn(command, Party::Check, on_line)?;
-        let code = loop {
-            if let Some(code) = process.exit()? {
-                break code;
-            }
-            ensure!(process.started().elapsed() < timeout, "--setup did not end within {timeout:?} (--timeout)");
-            ensure!(cancel.sleep(SAMPLE_INTERVAL), "interrupted");
-        };
-        let printed = process.end()?;
-        if self.launcher.take_conflict(command) {
-            return self.set_up(command, timeout, cancel);
-        }
-        if let Some(details) = printed.failure(&Patterns::default(), code == 0) {
-            bail!("--setup failed: exit {code}{details}");
-        }
-        Ok(())
+        self.launcher.set_up(command, timeout, &self.log, cancel)
     }
 
     /// Ends all processes of the service, and keeps only the transcript of their work. Requests go on.

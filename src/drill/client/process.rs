@@ -6,13 +6,14 @@ use std::os::unix::fs::fchown;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 
-use super::log::{Printed, message};
+use super::log::{Log, Printed, message};
 use super::output;
 use super::tls_variables::TlsVariables;
+use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{Guard, Script};
 use crate::cleanup::job::Job;
 use crate::drill::container::OPTIONS_VARIABLE;
@@ -28,6 +29,8 @@ use crate::linux::process::pty;
 use crate::linux::thread::{lock, start};
 use crate::ops::ObserverHandle;
 
+const SETUP_POLL_INTERVAL: Duration = Duration::from_millis(40);
+
 pub(super) struct Launcher {
     /// Has the environment and the directory of every command.
     pub(super) template: Script,
@@ -39,6 +42,8 @@ pub(super) struct Launcher {
     pub(super) observer: ObserverHandle,
     /// With `--etcd`, the endpoints that a new check gets.
     pub(super) healthy_endpoints: Option<String>,
+    /// Whether a new check runs in the observer's cgroup, as the client does.
+    pub(super) observes_checks: bool,
     pub(super) tls_variables: Arc<Mutex<TlsVariables>>,
     /// The value of [`OPTIONS_VARIABLE`] for each party.
     pub(super) container_options: BTreeMap<Party, String>,
@@ -61,6 +66,34 @@ pub(super) struct Process {
 }
 
 impl Launcher {
+    /// Runs the command of `--setup` as a check.
+    pub(super) fn set_up(
+        &mut self,
+        command: &str,
+        timeout: Duration,
+        log: &Arc<Mutex<Log>>,
+        cancel: &CancelToken,
+    ) -> Result<()> {
+        let transcript = Arc::clone(log);
+        let on_line = move |_, line: &str, _| lock(&transcript).write("--setup output", line);
+        let mut process = self.spawn(command, Party::Check, on_line)?;
+        let code = loop {
+            if let Some(code) = process.exit()? {
+                break code;
+            }
+            ensure!(process.started().elapsed() < timeout, "--setup did not end within {timeout:?} (--timeout)");
+            ensure!(cancel.sleep(SETUP_POLL_INTERVAL), "interrupted");
+        };
+        let printed = process.end()?;
+        if self.take_conflict(command) {
+            return self.set_up(command, timeout, log, cancel);
+        }
+        if let Some(details) = printed.failure(&Patterns::default(), code == 0) {
+            bail!("--setup failed: exit {code}{details}");
+        }
+        Ok(())
+    }
+
     /// Whether the command must start again, because its flags conflict with the [`TlsVariables`].
     pub(super) fn take_conflict(&self, command: &str) -> bool {
         lock(&self.tls_variables).take_conflict(command)
@@ -78,12 +111,11 @@ impl Launcher {
         if let Some(options) = self.container_options.get(&party) {
             script.env.insert(OPTIONS_VARIABLE.into(), options.clone());
         }
-        let mut is_observed = true;
+        let is_observed = party == Party::Client || self.observes_checks;
         if party == Party::Check
             && let Some(endpoints) = &self.healthy_endpoints
         {
             script.env.insert(ETCDCTL_ENDPOINTS.into(), endpoints.clone());
-            is_observed = false;
         }
 
         // Most programs buffer their stdout unless it is a terminal.

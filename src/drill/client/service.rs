@@ -15,10 +15,11 @@ use crate::cleanup::guard::{CleanupAction, Guard};
 use crate::cleanup::service::{ServiceCgroups, ServiceId};
 use crate::drill::container::{OPTIONS_WITHOUT_ENGINE, sharing_options};
 use crate::drill::context::RoundContext;
+use crate::drill::etcd::Etcd;
 use crate::drill::spec::Stream;
 use crate::fault::ProgramScope;
 use crate::inject::Program;
-use crate::linux::container::launch::ContainerGroup;
+use crate::linux::container::launch::{ContainerGroup, Network};
 use crate::linux::process::Stat;
 use crate::linux::process::cgroup::scope::container_parent_name;
 
@@ -52,6 +53,17 @@ impl RunningService {
     /// `None` without a COMMAND. Call this before preparing a fault or an observer for `scope`, which would otherwise
     /// miss the cgroup of the containers.
     pub(in crate::drill) fn prepare(context: &RoundContext, scope: &ProgramScope) -> Result<Option<Self>> {
+        let network = context.setup.etcd.as_ref().and_then(Etcd::service_network);
+        Self::prepare_in(context, scope, network, context.setup.script_template().env)
+    }
+
+    /// `network` and `variables` are those of its containers.
+    pub(super) fn prepare_in(
+        context: &RoundContext,
+        scope: &ProgramScope,
+        network: Option<&Network>,
+        mut variables: BTreeMap<String, String>,
+    ) -> Result<Option<Self>> {
         let setup = context.setup;
         let Some(command) = &setup.drill.command else { return Ok(None) };
         let mut service = Self {
@@ -73,9 +85,8 @@ impl RunningService {
         };
         let group = ContainerGroup { engine: container.engine.clone(), name: container_parent_name(&cgroup) };
         service.register(ServiceId { cgroup, containers: Some(group.clone()) })?;
-        let options = group.create(etcd.service_network())?;
+        let options = group.create(network)?;
 
-        let mut variables = setup.script_template().env;
         variables.extend(TlsVariables::new(etcd.tls_variables()).of(command));
         let for_checks = [options.common, sharing_options(&variables)].concat();
         let for_service = [for_checks.clone(), options.service].concat();
@@ -131,9 +142,18 @@ impl RunningService {
     /// Fails with [`NotStopped`] unless all of its processes and containers are gone. Returns the output of the run, if
     /// there was one.
     pub(super) fn stop(&mut self) -> Result<Option<Printed>> {
+        self.end(ServiceId::stop)
+    }
+
+    /// Like [`stop`](Self::stop), with SIGKILL.
+    pub(super) fn kill(&mut self) -> Result<Option<Printed>> {
+        self.end(ServiceId::kill)
+    }
+
+    fn end(&mut self, end_processes: fn(&ServiceId) -> Result<()>) -> Result<Option<Printed>> {
         self.had_container_outside |= !self.has_containers() && self.is_running_program("docker");
 
-        let stopped = self.id.as_ref().map_or(Ok(()), ServiceId::stop);
+        let stopped = self.id.as_ref().map_or(Ok(()), end_processes);
         let printed = self.run.take().map(Process::end).transpose();
         stopped.map_err(NotStopped)?;
         printed

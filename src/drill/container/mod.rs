@@ -23,6 +23,9 @@ pub(super) const OPTIONS_VARIABLE: &str = "PLAYDEAD_CONTAINER_OPTIONS";
 /// Its value if drill knows of no engine. With an empty one, the container would start outside the drill and outlive it.
 pub(super) const OPTIONS_WITHOUT_ENGINE: &str = "--playdead-needs-an-engine";
 
+/// Names the directory that the copies of `--leads` share.
+pub(super) const SHARED_VARIABLE: &str = "PLAYDEAD_SHARED";
+
 const TLS_FILE_VARIABLES: [&str; 3] = ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"];
 const LOGIN_VARIABLES: [&str; 2] = ["ETCDCTL_USER", "ETCDCTL_PASSWORD"];
 
@@ -52,6 +55,8 @@ pub(crate) struct Placement {
     /// Whether COMMAND runs in a namespace that the user has named.
     pub(crate) has_target: bool,
     pub(crate) jobs: usize,
+    /// How many copies of the service a round can have.
+    pub(crate) copies: usize,
     /// Whether any line on stdout is a success.
     pub(crate) is_judged_by_stream: bool,
 }
@@ -124,7 +129,7 @@ pub(super) fn sharing_options(variables: &BTreeMap<String, String>) -> Vec<Strin
     let mut options = Vec::new();
     for (name, value) in &variables {
         options.push(format!("--env={name}"));
-        if name == WorkDirectory::VARIABLE {
+        if name == WorkDirectory::VARIABLE || name == SHARED_VARIABLE {
             options.push(format!("--volume={value}:{value}"));
         } else if TLS_FILE_VARIABLES.contains(&name.as_str()) && value.starts_with('/') {
             options.push(format!("--volume={value}:{value}:ro"));

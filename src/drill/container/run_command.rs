@@ -140,10 +140,13 @@ fn check_options(options: &[RunOption], engine: EngineName, placement: Placement
             }
             "--restart" if value != "no" => "remove it, and give drill --allow-restart",
             "--pull" if value != "never" && value != "missing" => "remove it, and pull the image before the drill",
+            "--name" if placement.copies > 1 => "remove it, because --leads runs two containers",
             "--name" if placement.jobs > 1 => "remove either it or --jobs, which runs several containers",
             "--cidfile" | "--rmi" => "remove it, because drill starts the container several times",
             "--cgroup-parent" => "remove it, because drill identifies the service by its own cgroup",
-            "-h" | "--hostname" if placement.has_private_lab => "remove it; the container gets this host's name",
+            "-h" | "--hostname" if placement.has_private_lab => {
+                "remove it, because drill sets the container's host name"
+            }
             "--add-host" | "--dns" | "--dns-search" | "--dns-option" if has_holder => network_advice(placement),
             "--link" | "--pod" | "--ip" | "--ip6" | "--mac-address" | "--network-alias" => network_advice(placement),
             _ if name.starts_with("--health-") => "remove it, because the check's traffic would count as the service's",
@@ -178,7 +181,7 @@ mod tests {
     use super::*;
 
     const PLACEMENT: Placement =
-        Placement { has_private_lab: true, has_target: false, jobs: 2, is_judged_by_stream: false };
+        Placement { has_private_lab: true, has_target: false, jobs: 2, copies: 1, is_judged_by_stream: false };
 
     fn parse(line: &str) -> Result<Option<RunCommand>, Usage> {
         RunCommand::parse(&shlex::split(line).unwrap(), PLACEMENT)

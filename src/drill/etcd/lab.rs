@@ -1,5 +1,6 @@
 //! The lab of one drill. Its own guard removes it even if drill is killed.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 
@@ -20,11 +21,14 @@ const MEMBERS: u8 = 3;
 const PRE_VOTE: &str = "--pre-vote=true";
 
 /// How the lab differs from the default. It applies to every round.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent options")]
 pub(crate) struct LabConditions {
     pub(crate) binary: Option<PathBuf>,
     pub(crate) has_tls: bool,
     pub(crate) has_auth: bool,
     pub(crate) has_host_names: bool,
+    /// Whether the service runs on the hosts of two copies, instead of the agent.
+    pub(crate) has_copies: bool,
     /// For every member. They override the lab's own.
     pub(crate) flags: Vec<String>,
     pub(crate) forwards: Vec<Forward>,
@@ -32,14 +36,43 @@ pub(crate) struct LabConditions {
 
 pub(super) struct PrivateLab {
     pub(super) name: String,
-    pub(super) version: Option<String>,
     pub(super) client_port: ClientPort,
-    /// The service's namespace and host names.
-    pub(super) network: Network,
+    /// Where the service can run. A single copy runs on the first.
+    pub(super) hosts: Vec<ServiceHost>,
     pub(super) relays: Vec<Relay>,
     guard: Guard,
     /// Dropped after the guard has exited.
     lock: Option<OwnerLock>,
+}
+
+pub(in crate::drill) struct ServiceHost {
+    /// The name of the lab's node.
+    pub(in crate::drill) name: String,
+    pub(in crate::drill) address: IpAddr,
+    pub(in crate::drill) network: Network,
+}
+
+impl LabConditions {
+    /// The node on which a single copy of the service runs.
+    pub(crate) fn service_node(&self) -> String {
+        self.service_roles()[0].to_string()
+    }
+
+    fn service_roles(&self) -> &'static [Role] {
+        if self.has_copies { &[Role::Copy(1), Role::Copy(2)] } else { &[Role::Agent] }
+    }
+
+    pub(crate) fn member_names() -> Vec<String> {
+        (1..=MEMBERS).map(|number| Role::Etcd(number).to_string()).collect()
+    }
+
+    /// Fails if etcd is missing or rejects a flag.
+    pub(crate) fn etcd_version(&self) -> Result<Option<String>> {
+        if self.flags.iter().any(|flag| flag.contains('\n')) {
+            bail!(Usage("--etcd-flag must not contain a newline".into()));
+        }
+        Ok(lab::find_etcd(self.binary.as_deref(), &self.flags)?.version)
+    }
 }
 
 /// The labs of several jobs start at once, so each one's own check would still find enough space.
@@ -52,17 +85,12 @@ pub(crate) fn check_space_for_labs(count: usize) -> Result<()> {
 
 impl PrivateLab {
     pub(super) fn start(conditions: &LabConditions) -> Result<Self> {
-        if conditions.flags.iter().any(|flag| flag.contains('\n')) {
-            bail!(Usage("--etcd-flag must not contain a newline".into()));
-        }
-
         let name = format!("{PRIVATE_PREFIX}{:08x}", fastrand::u32(..));
         let client_port =
             ClientPort { tls: None, has_auth: conditions.has_auth, has_host_names: conditions.has_host_names };
-        let layout = Layout::new(&name, MEMBERS, false)?;
-        let network = service_network(&layout);
-        let mut private =
-            Self { name, version: None, client_port, network, relays: Vec::new(), guard: Guard::start()?, lock: None };
+        let layout = Layout { has_copies: conditions.has_copies, ..Layout::new(&name, MEMBERS, false)? };
+        let hosts = conditions.service_roles().iter().map(|role| service_host(&layout, *role)).collect();
+        let mut private = Self { name, client_port, hosts, relays: Vec::new(), guard: Guard::start()?, lock: None };
         private.guard.add(private.removal())?;
         private.lock = Some(OwnerLock::acquire(&private.name)?);
 
@@ -78,13 +106,14 @@ impl PrivateLab {
 
         let never = AtomicBool::new(false);
         let made = lab::up_with_flags(&options, &|member| private.client_port.flags(member), &never)?;
-        for forward in &conditions.forwards {
-            private.relays.push(Relay::start(forward, &NetNs::named(&private.network.netns)?)?);
+        for host in &private.hosts {
+            for forward in &conditions.forwards {
+                private.relays.push(Relay::start(forward, &NetNs::named(&host.network.netns)?)?);
+            }
         }
         // The advice around the cause is for a lab that stays.
         wait_for_lab_with(&private.name, &private.client_port.access()?, &made, &never)
             .map_err(|error| made.check_members().err().unwrap_or(error))?;
-        private.version = made.etcd.version;
         Ok(private)
     }
 
@@ -102,10 +131,12 @@ impl PrivateLab {
     }
 }
 
-fn service_network(layout: &Layout) -> Network {
-    let own_name = lab::host_name();
-    let hosts = layout.names_on(Role::Agent, &own_name);
-    Network { netns: lab::Node::of(layout, Role::Agent).netns, own_name, hosts }
+/// Many elections identify a candidate by its host name, so each copy has its own.
+fn service_host(layout: &Layout, role: Role) -> ServiceHost {
+    let lab::Node { name, netns, addresses, .. } = lab::Node::of(layout, role);
+    let own_name = if role == Role::Agent { lab::host_name() } else { name.clone() };
+    let hosts = layout.names_on(role, &own_name);
+    ServiceHost { name, address: addresses[0], network: Network { netns, own_name, hosts } }
 }
 
 impl Drop for PrivateLab {

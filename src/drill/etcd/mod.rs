@@ -23,6 +23,7 @@ pub(crate) use self::forward::Forward;
 pub(super) use self::health::{HealthLog, watch_health};
 pub(super) use self::history::{GrantedLease, History, LeaseId};
 use self::lab::PrivateLab;
+pub(super) use self::lab::ServiceHost;
 pub(crate) use self::lab::{LabConditions, check_space_for_labs};
 pub(crate) use self::shared::RequestNamespace;
 use crate::cleanup::guard::{CleanupAction, Script};
@@ -66,9 +67,6 @@ struct Member {
 }
 
 impl Etcd {
-    /// The node of a private lab on which the service runs.
-    pub(crate) const AGENT: &str = "agent";
-
     /// Starts a lab that ends with this value. Also returns the lab's nodes.
     pub(crate) fn in_private_lab(conditions: &LabConditions) -> Result<(Self, Arc<Cluster>)> {
         let lab = PrivateLab::start(conditions)?;
@@ -104,11 +102,6 @@ impl Etcd {
         ensure!(!etcd.members.is_empty(), "the cluster has no voting members");
         etcd.members.sort_by(|one, other| one.node.name.cmp(&other.node.name));
         Ok(etcd)
-    }
-
-    /// Known only for a private lab.
-    pub(crate) fn version(&self) -> Option<&str> {
-        self.lab.as_ref()?.version.as_deref()
     }
 
     pub(crate) fn names(&self) -> Vec<String> {
@@ -165,7 +158,12 @@ impl Etcd {
 
     /// `None` on the user's cluster.
     pub(super) fn service_network(&self) -> Option<&Network> {
-        Some(&self.lab.as_ref()?.network)
+        Some(&self.service_hosts().first()?.network)
+    }
+
+    /// Empty on the user's cluster.
+    pub(super) fn service_hosts(&self) -> &[ServiceHost] {
+        self.lab.as_ref().map_or(&[], |lab| &lab.hosts)
     }
 
     /// The endpoints of `--forward`.
@@ -201,7 +199,7 @@ impl Etcd {
         self.lab.as_ref().is_some_and(|lab| lab.client_port.tls.is_some())
     }
 
-    fn check_health(&self) -> Result<Snapshot> {
+    pub(super) fn check_health(&self) -> Result<Snapshot> {
         let has_tls = self.is_lab_with_tls() || self.tls_files != TlsFiles::default();
         let timeout = if has_tls { TLS_HEALTH_TIMEOUT } else { HEALTH_TIMEOUT };
         check_health(Evidence::Active, &self.checked, self.observer.as_slice(), timeout)

@@ -13,6 +13,7 @@ mod measured;
 mod members;
 mod missed;
 mod overdue;
+pub(super) mod pair;
 mod pauses;
 mod reasons;
 mod stalls;

@@ -28,7 +28,7 @@ use crate::fault::time::text;
 use crate::inject::{NetnsSelector, Sockets};
 use crate::linux::thread::lock;
 use crate::ops::{ObserveRequest, ObserverHandle, TargetSelector};
-use crate::record::{Event, Mark, RoundReport, RoundResult};
+use crate::record::{Event, Mark, RoundResult};
 use crate::recorded_run::Failure;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -76,7 +76,7 @@ impl Round<'_> {
     pub(super) fn run(&self, context: &RoundContext, shared: &Shared) -> Result<(), Failure> {
         let report = self.run_on_current_roles(context, shared)?;
         shared.has_failed_round.fetch_or(report.result == RoundResult::Failed, Ordering::Relaxed);
-        record_report(context, report)
+        context.record_report(report)
     }
 
     fn attempt(&self, context: &RoundContext, shared: &Shared, roles: &Aliases) -> Result<Attempt> {
@@ -147,14 +147,6 @@ impl Round<'_> {
         }
         Ok(observer)
     }
-}
-
-/// Returns the reasons of a round that fails the drill.
-fn record_report(context: &RoundContext, report: RoundReport) -> Result<(), Failure> {
-    let report = context.setup.drill.gate.apply(report);
-    let result = if report.fails_drill() { Err(Failure::Unmet(report.reasons.join("; "))) } else { Ok(()) };
-    context.record.add(Event::Round(Box::new(report)));
-    result
 }
 
 /// The ports of the peers, and those of the cluster's members.
@@ -282,6 +274,7 @@ impl Execution<'_> {
             errors: spans(true),
             gaps: self.gaps.iter().map(|gap| gap.map(ms)).collect(),
             marks,
+            copies: Vec::new(),
             output: output.clone(),
         });
         output

@@ -1,6 +1,7 @@
 //! The options of a drill, and the rounds and faults that follow from them.
 
 mod kind;
+mod pair;
 mod patterns;
 mod plan;
 mod request;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::kind::DrillKind;
+pub(crate) use self::pair::{PairFailure, PairOptions};
 pub(super) use self::patterns::{Class, Stream};
 pub(crate) use self::patterns::{Pattern, Patterns};
 pub(super) use self::plan::{Complication, Demand, Effect, Need, Step};
@@ -25,6 +27,8 @@ use crate::fault::{Connections, FaultRequest, Kind, Lifetime, OpenConnections, P
 use crate::ops::{Inside, TargetSelector};
 
 pub(super) const NO_FAULT: &str = "no fault";
+/// The `kind` of the round without a fault.
+pub(crate) const BASELINE_KIND: &str = "no-fault";
 
 /// What counts as one operation of the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,7 +85,10 @@ pub(crate) struct Service {
 /// The rounds of `--etcd`, and the shell commands that run beside the requests.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct EtcdOptions {
+    /// The rounds with one copy.
     pub(crate) plans: Vec<&'static Plan>,
+    /// Set with `--leads`.
+    pub(crate) pair: Option<PairOptions>,
     pub(crate) setup: Option<String>,
     pub(crate) always: Option<String>,
     pub(crate) when_alone: Option<String>,
@@ -147,6 +154,12 @@ impl Drill {
         {
             notes.push("--when-alone does not run; add all-refused or all-silent to --kinds".into());
         }
+        if self.pair().is_some() && self.etcd_plans().is_empty() && self.service.is_some() {
+            notes.push("--request does not run, because --kinds has only rounds with two copies".into());
+        }
+        if self.etcd.as_ref().is_some_and(|etcd| etcd.always.is_some() && etcd.plans.is_empty()) {
+            notes.push("--always does not run in the rounds with two copies".into());
+        }
         let mut unselected = self.gate.accepted.clone();
         unselected.retain(|name| !self.round_names().contains(name));
         if !unselected.is_empty() {
@@ -157,12 +170,23 @@ impl Drill {
 
     /// The `kind` of each round in its report, in order.
     pub(crate) fn round_names(&self) -> Vec<&'static str> {
-        let mut names = vec!["no-fault"];
-        match &self.etcd {
-            Some(etcd) => names.extend(etcd.plans.iter().map(|plan| plan.name)),
-            None => names.extend(self.rounds().iter().filter_map(|round| round.kind).map(DrillKind::name)),
-        }
+        let Some(etcd) = &self.etcd else {
+            return self.rounds().iter().map(|round| round.kind.map_or(BASELINE_KIND, DrillKind::name)).collect();
+        };
+        // A round with two copies begins without a fault, and so needs no baseline.
+        let mut names = if etcd.plans.is_empty() { Vec::new() } else { vec![BASELINE_KIND] };
+        names.extend(etcd.plans.iter().map(|plan| plan.name));
+        names.extend(self.pair_rounds().iter().map(|failure| failure.name()));
         names
+    }
+
+    pub(crate) fn pair(&self) -> Option<&PairOptions> {
+        self.etcd.as_ref()?.pair.as_ref()
+    }
+
+    /// The rounds with two copies. They follow all others.
+    pub(crate) fn pair_rounds(&self) -> &[PairFailure] {
+        self.pair().map_or(&[], |pair| &pair.rounds)
     }
 
     pub(super) fn container(&self) -> Option<&ContainerService> {
@@ -207,12 +231,10 @@ impl Drill {
 
     /// Describes each round in one line.
     pub(super) fn titles(&self) -> Vec<String> {
-        match &self.etcd {
-            Some(etcd) => {
-                [NO_FAULT].into_iter().chain(etcd.plans.iter().map(|plan| plan.name)).map(Into::into).collect()
-            }
-            None => self.rounds().iter().map(Round::describe).collect(),
+        if self.etcd.is_none() {
+            return self.rounds().iter().map(Round::describe).collect();
         }
+        self.round_names().into_iter().map(|name| if name == BASELINE_KIND { NO_FAULT } else { name }.into()).collect()
     }
 
     /// The round without a fault, and then one for each kind.

@@ -1,5 +1,6 @@
 //! How a round of `drill --etcd` has ended. Its `code` in JSON must not change. `wording` has the prose.
 
+mod pair;
 mod wording;
 
 use std::net::SocketAddr;
@@ -7,6 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize, Serializer};
 
+pub(crate) use self::pair::{PairMoment, PairOutcome, Stage};
 use super::RoundResult::{self, Failed, Passed, Skipped, Untested};
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -117,6 +119,9 @@ pub(crate) enum Outcome {
     NeverTried(String),
     /// An earlier round has ended with `ServiceDown`.
     NotRun,
+
+    /// A round with two copies. It can also end as `Paused`, `Inconclusive` or `Unhealthy`.
+    Pair(PairOutcome),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -221,6 +226,11 @@ pub(crate) enum Note {
     },
     HiddenV2Keys,
     TokenRejected,
+    /// For how long the frozen leader still said yes after it had resumed.
+    LedAfterResume {
+        copy: String,
+        length: Duration,
+    },
 }
 
 impl CheckKind {
@@ -243,6 +253,9 @@ impl Outcome {
 
     /// See [`RoundReport::is_due_to_client`](super::RoundReport::is_due_to_client).
     pub(super) fn is_due_to_client(&self) -> bool {
+        if let Self::Pair(_) = self {
+            return self.result() == Failed;
+        }
         matches!(
             self,
             Self::Exited { .. }
@@ -308,6 +321,7 @@ impl Outcome {
             Self::StartsOnlyOnce(_) => (Untested, "starts-only-once"),
             Self::CatchUpUnproven | Self::MissedFirstWrite => (Untested, "catch-up-unproven"),
             Self::NotRun => (Untested, "not-run"),
+            Self::Pair(outcome) => outcome.result_and_code(),
         }
     }
 }

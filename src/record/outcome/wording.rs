@@ -22,17 +22,17 @@ pub(in crate::record) struct Wording {
     pub(in crate::record) hint: Option<String>,
 }
 
-fn summary(text: impl Into<String>) -> Wording {
+pub(super) fn summary(text: impl Into<String>) -> Wording {
     Wording { summary: text.into(), reasons: Vec::new(), hint: None }
 }
 
 impl Wording {
-    fn reason(mut self, text: impl Into<String>) -> Self {
+    pub(super) fn reason(mut self, text: impl Into<String>) -> Self {
         self.reasons.push(text.into());
         self
     }
 
-    fn hint(self, text: impl Into<String>) -> Self {
+    pub(super) fn hint(self, text: impl Into<String>) -> Self {
         Self { hint: Some(text.into()), ..self }
     }
 }
@@ -41,6 +41,7 @@ impl Outcome {
     #[expect(clippy::too_many_lines, reason = "a table with one arm for each outcome")]
     pub(in crate::record) fn wording(&self, victims: &str) -> Wording {
         match self {
+            Self::Pair(outcome) => outcome.wording(),
             Self::Worked => summary(""),
             Self::FailedOver(after) => summary(format!("failover after {}", seconds(*after))),
             Self::KeptWorking(gap) => summary(format!("longest gap {}", seconds(*gap))),
@@ -204,6 +205,12 @@ impl fmt::Display for Note {
                 "the service's memory grew by {added_mib} MiB during the failure (it used {usual_mib} MiB without a \
                  fault); look for a leak"
             ),
+            Self::LedAfterResume { copy, length } => write!(
+                f,
+                "{copy} still led for {} after it resumed; to make that harmless, fence its writes, for example with \
+                 the revision of its lock",
+                seconds(*length)
+            ),
             Self::TokenRejected => f.write_str("etcd rejected the service's token; log in again after that error"),
             Self::HiddenV2Keys => {
                 f.write_str("drill cannot count or expire v2 keys whose path has a name that starts with _")
@@ -212,7 +219,7 @@ impl fmt::Display for Note {
     }
 }
 
-fn seconds(time: Duration) -> String {
+pub(super) fn seconds(time: Duration) -> String {
     format!("{:.1} s", time.as_secs_f64())
 }
 

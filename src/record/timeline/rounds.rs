@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use super::rows::{Item, Row, Strip, fault_item, in_order};
 use super::style::{BAD, GAP, GOOD, MARK, REAL, STEP, STRIP};
-use crate::record::event::{Event, Mark};
+use crate::record::event::{CopySpans, Event, Mark};
 use crate::record::story::{Step, Story};
 
 /// How much of the warm-up is drawn, in milliseconds.
@@ -34,6 +34,8 @@ struct Round<'a> {
     errors: &'a [[f64; 2]],
     gaps: &'a [[f64; 2]],
     marks: &'a [Mark],
+    /// Empty unless the round has two copies.
+    copies: &'a [CopySpans],
 }
 
 pub(super) fn chart(story: &Story) -> Chart {
@@ -64,8 +66,9 @@ impl Chart {
         }
         let zero = items[0].from;
 
+        let missing = if round.copies.is_empty() { "success" } else { "leader" };
         for &[from, to] in round.gaps {
-            let label = format!("no success for {:.1} s", (to - from) / 1e3);
+            let label = format!("no {missing} for {:.1} s", (to - from) / 1e3);
             items.push(Item { from: from.max(zero), to, label, paint: GAP });
         }
         for mark in round.marks {
@@ -78,9 +81,15 @@ impl Chart {
             item.to -= zero;
         }
 
-        let successes = self.strip("successes", round.successes, zero, GOOD);
-        let errors = self.strip("errors", round.errors, zero, BAD);
-        self.rows.push(Row { name: round.name, items: in_order(items), strips: vec![successes, errors] });
+        let mut strips = Vec::new();
+        for copy in round.copies {
+            strips.push(self.strip(&format!("{} leads", copy.name), &copy.leads, zero, GOOD));
+        }
+        if strips.is_empty() {
+            strips.push(self.strip("successes", round.successes, zero, GOOD));
+            strips.push(self.strip("errors", round.errors, zero, BAD));
+        }
+        self.rows.push(Row { name: round.name, items: in_order(items), strips });
     }
 
     fn strip(&self, name: &str, spans: &[[f64; 2]], zero: f64, color: &'static str) -> Strip {
@@ -100,12 +109,13 @@ impl<'a> Round<'a> {
         let end = step.end.map_or(story.end, |(ended, _)| ended);
         let mut round = Self { name: row_name(step), begin: step.begin, end, ..Self::default() };
         for event in &step.events {
-            if let Event::Client { begin_ms, successes, errors, gaps, marks, .. } = event {
+            if let Event::Client { begin_ms, successes, errors, gaps, marks, copies, .. } = event {
                 round.begin = *begin_ms;
                 round.gaps = gaps;
                 round.successes = successes;
                 round.errors = errors;
                 round.marks = marks;
+                round.copies = copies;
             }
         }
 
@@ -173,7 +183,15 @@ mod tests {
         events.insert(0, (begin, Event::Begin { text: String::new(), late_ms: None }));
         events.push((
             end,
-            Event::Client { begin_ms, successes, errors: Vec::new(), gaps: Vec::new(), marks, output: String::new() },
+            Event::Client {
+                begin_ms,
+                successes,
+                errors: Vec::new(),
+                gaps: Vec::new(),
+                marks,
+                copies: Vec::new(),
+                output: String::new(),
+            },
         ));
         events.push((end, Event::End { took_ms: 0.0, failed: None }));
 

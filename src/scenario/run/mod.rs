@@ -27,7 +27,8 @@ use crate::recorded_run::{Ended, Failure, Header, RunContext, WorkFiles, begin, 
 
 /// Runs the plan, then heals and restores everything. Returns an error only if the run cannot start.
 pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel: &CancelToken) -> Result<Ended> {
-    let guard = &begin(record, header(context), &context.work, &context.privilege)?;
+    let guard = &begin(record, header(context))?;
+    context.work.create(guard, &context.privilege)?;
     clean_up_before(context, record)?;
     context.take_baseline(cancel)?;
     let mut captures = if pcap { capture::start(context, record, guard)? } else { Vec::new() };

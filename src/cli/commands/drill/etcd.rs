@@ -10,6 +10,7 @@ use anyhow::{Result, bail};
 use nix::unistd::geteuid;
 
 use super::etcd_report::EtcdSummary;
+use super::report::Report;
 use super::run_and_report;
 use crate::cleanup::work::WorkDirectory;
 use crate::cli::args::{DrillArgs, TlsArgs};
@@ -19,8 +20,8 @@ use crate::cli::selection::Selection;
 use crate::cli::{child, out, privileges, sudo_drill};
 use crate::cluster::{Cluster, TlsFiles};
 use crate::drill::{
-    self, ContainerCommand, DRILL_NAME, Drill, DrillKind, EngineName, Etcd, EtcdOptions, Judge, Placement,
-    RequestNamespace, Setup,
+    self, ContainerCommand, DRILL_NAME, Drill, DrillKind, EngineName, Etcd, EtcdOptions, Judge, LabConditions,
+    PairLabs, Placement, Plan, RequestNamespace, Setup,
 };
 use crate::error::Usage;
 use crate::fault::ProgramScope;
@@ -44,9 +45,14 @@ enum Source<'a> {
 pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, json: bool) -> Result<ExitCode> {
     let source = choose_source(selection, args, &drill)?;
     args.lab.check_forwards()?;
-    let container = find_container(args, &drill, source)?;
-    place_service(&mut drill, source)?;
     let plans = args.plans(source == Source::PrivateLab)?;
+    let pair = args.pair_options()?;
+    let container = find_container(args, &drill, source, &plans)?;
+    let conditions = args.lab_conditions();
+    if source == Source::PrivateLab {
+        drill.selectors.push(TargetSelector::Node(conditions.service_node()));
+    }
+    place_service(&mut drill)?;
     // The first kind defines which traffic drill observes.
     drill.kinds = [DrillKind::DeadHost].into_iter().chain(plans.iter().filter_map(|plan| plan.fault_kind())).collect();
     if drill.command.is_none()
@@ -57,6 +63,7 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
     drill.gate.has_only_starts = plans.iter().all(|plan| plan.starts_service());
     let mut options = EtcdOptions {
         plans,
+        pair,
         setup: args.setup.clone(),
         always: args.always.clone(),
         when_alone: args.when_alone.clone(),
@@ -96,30 +103,45 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
     // A signal must not end this process before it has removed the lab.
     let cancel = cancel_on_signals()?;
     let jobs = drill.split();
+    let mut summary = EtcdSummary { version: None, members: LabConditions::member_names(), options };
     if source == Source::PrivateLab {
+        summary.version = conditions.etcd_version()?;
         out::notes(&lab::remove_abandoned(WorkDirectory::of_command));
-        drill::check_space_for_labs(jobs.len())?;
+        drill::check_space_for_labs(jobs.len().max(drill.jobs.min(drill.pair_rounds().len())))?;
     }
     let tasks = jobs.iter().map(|job| move || connect(selection, args, job, source));
     let clusters = at_once(tasks.collect()).into_iter().collect::<Result<Vec<_>>>()?;
+    if let Some((etcd, _)) = clusters.first() {
+        etcd.check_tools(drill.etcd_plans())?;
+        summary.members = etcd.names();
+    }
 
-    let (etcd, _) = &clusters[0];
-    etcd.check_tools(&options.plans)?;
-    let summary = EtcdSummary { version: etcd.version().map(str::to_owned), members: etcd.names(), options };
     let mut setups = Vec::new();
     for (job, (etcd, executor)) in jobs.into_iter().zip(clusters) {
-        setups.push(set_up(job, etcd, executor, privilege.clone())?);
+        let setup = Setup::on_etcd(job, executor, etcd, privilege.clone())?;
+        drill::check(&setup, false)?;
+        setups.push(setup);
     }
-    run_and_report(&drill, &setups, args, Some(summary), &cancel, json)
+    let pair_labs = PairLabs { conditions, privilege };
+    let report = Report { drill, out: args.out.clone(), etcd: Some(summary) };
+    run_and_report(report, setups, Some(&pair_labs), &cancel, json)
 }
 
-fn find_container(args: &DrillArgs, drill: &Drill, source: Source) -> Result<Option<ContainerCommand>> {
+fn find_container(
+    args: &DrillArgs,
+    drill: &Drill,
+    source: Source,
+    plans: &[&Plan],
+) -> Result<Option<ContainerCommand>> {
     let command: Vec<_> = args.command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let placement = Placement {
         has_private_lab: source == Source::PrivateLab,
         has_target: !drill.selectors.is_empty(),
         jobs: drill.jobs,
-        is_judged_by_stream: matches!(drill.judge, None | Some(Judge::Lines)) && drill.patterns.ok.is_none(),
+        copies: if args.pair.leads.is_some() { 2 } else { 1 },
+        is_judged_by_stream: !plans.is_empty()
+            && matches!(drill.judge, None | Some(Judge::Lines))
+            && drill.patterns.ok.is_none(),
     };
     ContainerCommand::find(&command, args.engine, placement)
 }
@@ -141,19 +163,6 @@ fn need_for_root(
     }
 }
 
-fn set_up(mut drill: Drill, etcd: Etcd, executor: Executor, privilege: Privilege) -> Result<Setup> {
-    drill.request.peers = etcd.peers_of(&etcd.names()).into();
-    // etcd never connects to its clients.
-    drill.request.connects_to = Some(Vec::new());
-    if drill.selectors.is_empty() {
-        drill.selectors.push(TargetSelector::Namespace(NetnsSelector::Here));
-    }
-
-    let setup = Setup::new(drill, executor, Some(etcd), privilege)?;
-    drill::check(&setup, false)?;
-    Ok(setup)
-}
-
 fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, drill: &Drill) -> Result<Source<'a>, Usage> {
     let has_nodes = selection.file.as_ref().is_some_and(|file| !file.is_found);
     let source = match (args.etcd.as_ref().and_then(Option::as_deref), has_nodes) {
@@ -167,6 +176,11 @@ fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, drill: &Drill) 
         && let Some(option) = args.lab.first_given()
     {
         return Err(Usage(format!("{option} applies only to the private lab, not to a URL or --nodes")));
+    }
+    if source != Source::PrivateLab && args.pair.leads.is_some() {
+        return Err(Usage(
+            "--leads runs its copies in a private lab, so it cannot be used with a URL or --nodes".into(),
+        ));
     }
     if source != Source::PrivateLab && drill.jobs > 1 {
         return Err(Usage(
@@ -185,10 +199,7 @@ fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, drill: &Drill) 
 
 /// Faults must spare the checks. So they are limited to the service's scope, and the checks run beside it. Or they
 /// affect the whole target, and the checks run outside.
-fn place_service(drill: &mut Drill, source: Source) -> Result<(), Usage> {
-    if source == Source::PrivateLab {
-        drill.selectors.push(TargetSelector::Node(Etcd::AGENT.into()));
-    }
+fn place_service(drill: &mut Drill) -> Result<(), Usage> {
     if drill.selectors.len() > 1 {
         return Err(Usage("--etcd tests one service, so it takes at most one target".into()));
     }
@@ -214,7 +225,7 @@ fn place_service(drill: &mut Drill, source: Source) -> Result<(), Usage> {
 fn connect(selection: &Selection, args: &DrillArgs, drill: &Drill, source: Source) -> Result<(Etcd, Executor)> {
     let cluster = &selection.cluster;
     let (etcd, cluster) = match source {
-        Source::PrivateLab => Etcd::in_private_lab(&args.lab.conditions())?,
+        Source::PrivateLab => Etcd::in_private_lab(&args.lab_conditions())?,
         Source::Url(contact) => (Etcd::at_url(contact, &request_namespace(cluster, drill)?)?, Arc::clone(cluster)),
         Source::Nodes => {
             // etcdctl's variables alone may describe another cluster than the nodes.

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use crate::drill::{Drill, Plan, Victims};
+use crate::drill::{Drill, PairFailure, Plan, Victims};
 use crate::record::RoundReport;
+
+/// The duration of a round with two copies and a TTL of 10 s.
+const USUAL_PAIR_SECONDS: u64 = 75;
 
 pub(super) struct EtcdProgress {
     jobs: Vec<JobProgress>,
@@ -12,6 +15,15 @@ pub(super) struct EtcdProgress {
     /// For how long drill watches the service after the last round.
     final_watch: Duration,
     members_in_use: usize,
+    pairs: PairProgress,
+}
+
+/// The rounds with two copies. Their duration depends on a TTL that drill learns only in each round.
+#[derive(Default)]
+struct PairProgress {
+    total: usize,
+    started: usize,
+    jobs: usize,
 }
 
 struct JobProgress {
@@ -36,6 +48,7 @@ impl EtcdProgress {
             turn: drill.down + drill.settle * 4,
             final_watch: drill.limits.for_gaps(),
             members_in_use: 1,
+            pairs: PairProgress { total: drill.pair_rounds().len(), started: 0, jobs: drill.jobs },
         })
     }
 
@@ -45,6 +58,10 @@ impl EtcdProgress {
 
     /// Returns the title of a step that starts now. Step 1 has no fault, and step 2.3 is the third turn of the first round.
     pub(super) fn begin(&mut self, step: &str, name: &str) -> String {
+        if PairFailure::named(name).is_some() {
+            self.pairs.started += 1;
+            return format!("[{}] {name}", self.count());
+        }
         for job in &mut self.jobs {
             if let Some(index) = job.plans.iter().position(|plan| plan.name == name) {
                 job.started = index + 1;
@@ -55,12 +72,18 @@ impl EtcdProgress {
         name.to_owned()
     }
 
-    fn title(&self, name: &str) -> String {
+    fn count(&self) -> String {
         let started: usize = self.jobs.iter().map(|job| job.started).sum();
         let total: usize = self.jobs.iter().map(|job| job.plans.len()).sum();
+        format!("{}/{}", started + self.pairs.started, total + self.pairs.total)
+    }
+
+    fn title(&self, name: &str) -> String {
         let turns = self.jobs.iter().map(|job| self.turns_left(job)).max().unwrap_or_default();
-        let seconds = self.turn.as_secs() * turns as u64 + self.final_watch.as_secs();
-        format!("[{started}/{total}, about {} min left] {name}", seconds.div_ceil(60))
+        let pair_batches = self.pairs.total.div_ceil(self.pairs.jobs.max(1));
+        let seconds =
+            self.turn.as_secs() * turns as u64 + self.final_watch.as_secs() + USUAL_PAIR_SECONDS * pair_batches as u64;
+        format!("[{}, about {} min left] {name}", self.count(), seconds.div_ceil(60))
     }
 
     /// Includes the current turn.
@@ -86,7 +109,7 @@ mod tests {
     fn progress(jobs: &[&[&'static Plan]]) -> EtcdProgress {
         let minute = Duration::from_secs(60);
         let jobs = jobs.iter().copied().map(JobProgress::new).collect();
-        EtcdProgress { jobs, turn: minute, final_watch: minute, members_in_use: 3 }
+        EtcdProgress { jobs, turn: minute, final_watch: minute, members_in_use: 3, pairs: PairProgress::default() }
     }
 
     #[test]

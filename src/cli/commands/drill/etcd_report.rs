@@ -7,7 +7,8 @@ use serde::Serialize;
 
 use super::accepted::describe_accepted;
 use super::details::{indented, sections};
-use crate::drill::{EtcdOptions, Limits, Plan, Victims};
+use super::pair_report;
+use crate::drill::{EtcdOptions, Limits, PairFailure, Plan, Victims};
 use crate::fault::joined;
 use crate::record::outcome::{CheckKind, Outcome};
 use crate::record::{MemberRoles, RoundReport, RoundResult, RunResult, line};
@@ -28,15 +29,24 @@ pub(super) struct EtcdSummary {
 }
 
 impl EtcdSummary {
-    /// The heading, the table and the details. `rounds` begins with the one without a fault.
+    /// The tables and the details. If `rounds` has any with one copy, it begins with the one without a fault.
     pub(super) fn sections(&self, rounds: &[&RoundReport], limits: Limits, out: Option<&Path>) -> Vec<String> {
-        let Some((baseline, rounds)) = rounds.split_first() else { return Vec::new() };
-        let shown: Vec<_> = rounds.iter().copied().filter(|round| !is_after_stop(round)).collect();
-        let mut table = table::new(["FAILURE", "MEMBER", "EACH SECOND", "RESULT"]);
-        table.add_rows(shown.iter().map(|round| row(round)));
+        let (with_one_copy, pairs) = rounds.split_at(rounds.partition_point(|round| round.pair().is_none()));
+        let mut parts = Vec::new();
+        let mut shown = Vec::new();
+        if let Some((baseline, turns)) = with_one_copy.split_first() {
+            shown.extend(turns.iter().copied().filter(|round| !is_after_stop(round)));
+            let mut table = table::new(["FAILURE", "MEMBER", "EACH SECOND", "RESULT"]);
+            table.add_rows(shown.iter().map(|round| row(round)));
+            parts.push(self.heading(baseline) + &table::text(&table) + &legend(limits));
+        }
+        if !pairs.is_empty() {
+            shown.extend(pairs);
+            parts.push(pair_report::table(&self.cluster(), pairs, limits.for_gaps()));
+        }
 
-        let mut parts = vec![self.heading(baseline) + &table::text(&table) + &legend(limits)];
-        parts.extend(sections(&shown, |round| indented(round.details(out))));
+        let rounds = &shown[..];
+        parts.extend(sections(rounds, |round| indented(round.details(out))));
         if out.is_none() && rounds.iter().any(|round| round.result == RoundResult::Failed) {
             parts.push("to save the service's whole log, add --out DIR\n".into());
         }
@@ -51,7 +61,7 @@ impl EtcdSummary {
         if result == RunResult::Unmet {
             let unmet = rows.iter().filter(|row| row.fails_drill());
             let rounds: BTreeSet<_> = unmet.filter(|row| !is_after_stop(row)).map(|row| row.kind).collect();
-            verdict = format!("{} of {} rounds did not pass", rounds.len(), self.options.plans.len());
+            verdict = format!("{} of {} rounds did not pass", rounds.len(), self.count_rounds());
         }
         verdict.push_str(&describe_accepted(rows, accepted));
 
@@ -64,26 +74,48 @@ impl EtcdSummary {
             verdict = format!("{verdict}; not tested by this request: {unproven}");
         }
 
-        let has_run = |plan: &&Plan| rows.iter().any(|row| row.kind == plan.name && row.packets.is_some());
-        let (run, omitted): (Vec<_>, Vec<_>) = Plan::all(true).into_iter().partition(has_run);
-        if run.is_empty() {
+        if !rows.iter().any(|row| has_reached_fault(row)) {
             return format!("{verdict}; no round was run");
         }
-        let mut names: Vec<_> = omitted.iter().map(|plan| plan.name).collect();
+        let omitted = self.list_omitted(rows);
+        if omitted.is_empty() { verdict } else { format!("{verdict}; not run: {}", omitted.join(", ")) }
+    }
+
+    fn count_rounds(&self) -> usize {
+        self.options.plans.len() + self.options.pair.as_ref().map_or(0, |pair| pair.rounds.len())
+    }
+
+    /// The rounds and checks that have not run.
+    fn list_omitted(&self, rows: &[&RoundReport]) -> Vec<&'static str> {
+        let has_run = |name: &str| rows.iter().any(|row| row.kind == name && has_reached_fault(row));
+        let mut names = Vec::new();
+        if self.options.pair.is_some() {
+            names.extend(PairFailure::ALL.map(PairFailure::name).into_iter().filter(|name| !has_run(name)));
+        }
+        if self.options.plans.is_empty() {
+            names.push("the rounds with one copy (--request)");
+            return names;
+        }
+
+        let (run, omitted): (Vec<_>, Vec<_>) = Plan::all(true).into_iter().partition(|plan| has_run(plan.name));
+        names.extend(omitted.iter().map(|plan| plan.name));
         if self.options.always.is_none() {
             names.push(CheckKind::Always.option());
         }
         if self.options.when_alone.is_none() || !run.iter().any(|plan| plan.leaves_service_alone()) {
             names.push(CheckKind::WhenAlone.option());
         }
-        if names.is_empty() { verdict } else { format!("{verdict}; not run: {}", names.join(", ")) }
+        names
+    }
+
+    fn cluster(&self) -> String {
+        match &self.version {
+            Some(version) => line(&format!("etcd {version}")),
+            None => line(&format!("etcd at {}", self.members.join(", "))),
+        }
     }
 
     fn heading(&self, baseline: &RoundReport) -> String {
-        let cluster = match &self.version {
-            Some(version) => format!("etcd {version}"),
-            None => format!("etcd at {}", self.members.join(", ")),
-        };
         let MemberRoles { members_in_use, watched_members, .. } = baseline.etcd.clone().unwrap_or_default().roles;
         let mut others = members_in_use;
         others.retain(|member| !watched_members.contains(member));
@@ -96,8 +128,12 @@ impl EtcdSummary {
             (watched, "") => format!("watches through {watched}"),
             (watched, others) => format!("watches through {watched}, and also uses {others}"),
         };
-        line(&format!("{cluster}; the service {usage}")) + "\n"
+        line(&format!("{}; the service {usage}", self.cluster())) + "\n"
     }
+}
+
+fn has_reached_fault(round: &RoundReport) -> bool {
+    round.packets.is_some() || round.pair().is_some()
 }
 
 fn legend(limits: Limits) -> String {

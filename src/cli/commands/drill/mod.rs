@@ -6,13 +6,13 @@ mod etcd;
 mod etcd_progress;
 mod etcd_report;
 mod options;
+mod pair_report;
 #[cfg(test)]
 mod replay_tests;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
-use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,14 +20,14 @@ use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use self::etcd_progress::EtcdProgress;
-use self::etcd_report::EtcdSummary;
+use self::report::Report;
 use super::run::cancel_on_signals;
 use super::run::dry_run::{self, Heading};
 use crate::cleanup::cancel::CancelToken;
 use crate::cli::args::DrillArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{child, logging, out, privileges};
-use crate::drill::{self, DRILL_NAME, Drill, Setup};
+use crate::drill::{self, DRILL_NAME, PairLabs, Setup};
 use crate::error::Usage;
 use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::sudo_user;
@@ -72,23 +72,23 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
         let heading = Heading { title: DRILL_NAME, name: DRILL_NAME, seed: 0, nodes: &nodes };
         return dry_run::print(&heading, &listing, json);
     }
-    run_and_report(&setup.drill, slice::from_ref(&setup), args, None, &cancel_on_signals()?, json)
+    let report = Report { drill: setup.drill.clone(), out: args.out.clone(), etcd: None };
+    run_and_report(report, vec![setup], None, &cancel_on_signals()?, json)
 }
 
 fn run_and_report(
-    drill: &Drill,
-    setups: &[Setup],
-    args: &DrillArgs,
-    etcd: Option<EtcdSummary>,
+    report: Report,
+    setups: Vec<Setup>,
+    pair_labs: Option<&PairLabs>,
     cancel: &CancelToken,
     json: bool,
 ) -> Result<ExitCode> {
-    let record = Record::open(args.out.as_deref(), sudo_user()?, progress(EtcdProgress::new(drill)))?;
-    let report = Arc::new(report::Report { drill: drill.clone(), out: args.out.clone(), etcd });
+    let record = Record::open(report.out.as_deref(), sudo_user()?, progress(EtcdProgress::new(&report.drill)))?;
+    let report = Arc::new(report);
     let shared = Arc::clone(&report);
     record.set_drill_reporter(Box::new(move |events, outcome| shared.for_record(events, outcome)));
 
-    let ended = drill::run(drill, setups, &record, cancel)?;
+    let ended = drill::run(&report.drill, setups, pair_labs, &record, cancel)?;
     let written = record.finish();
     if json {
         out::print_json(&report.document(&record.events(), &ended))?;

@@ -10,7 +10,7 @@ use super::details::{indented, sections};
 use super::etcd_report::EtcdSummary;
 use super::options::DEFAULT_LIMIT;
 use crate::cli::logging;
-use crate::drill::Drill;
+use crate::drill::{BASELINE_KIND, Drill};
 use crate::fault::joined;
 use crate::mask::mask;
 use crate::record::{
@@ -93,7 +93,10 @@ impl Report {
 
     fn verdict(&self, rounds: &[&RoundReport], outcome: RunResult) -> String {
         let accepted = &self.drill.gate.accepted;
-        let rounds = rounds.get(1..).unwrap_or_default();
+        let rounds = match rounds {
+            [first, others @ ..] if first.kind == BASELINE_KIND => others,
+            all => all,
+        };
         if let Some(etcd) = &self.etcd {
             return etcd.verdict(rounds, outcome, accepted);
         }

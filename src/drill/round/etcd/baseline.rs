@@ -7,6 +7,7 @@ use anyhow::{Error, Result, anyhow, bail};
 use super::{MAX_ATTEMPTS, State};
 use crate::drill::client::{Check, Client, Messages, Overlap, RunningService, WatchedService};
 use crate::drill::context::RoundContext;
+use crate::drill::diagnosis::Symptoms;
 use crate::drill::etcd::{Etcd, History};
 use crate::drill::round::{Execution, Shared};
 use crate::drill::spec::{Round, scope_of_current_thread};
@@ -126,19 +127,8 @@ impl Execution<'_> {
             return error;
         }
 
-        let mut text = format!("{error:#}");
-        if let Some(line) = self.client.log().last_messages().pop()
-            && !text.contains(&line)
-        {
-            text = format!("{text}; the service's last line: {line}");
-        }
-        if let Some(cause) = self.diagnose(etcd, &text) {
-            text = format!("{text}; {cause}");
-        }
-        if !self.context.record.is_saved() {
-            text.push_str("; --out DIR saves all output");
-        }
-        anyhow!(text)
+        let symptoms = Symptoms { log: &self.client.log(), had_container_outside: self.client.had_container_outside() };
+        symptoms.explain(self.context, etcd, format!("{error:#}"))
     }
 
     /// Whether the service is still running and has had errors as well as successes.

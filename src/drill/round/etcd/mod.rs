@@ -7,7 +7,6 @@
 
 mod baseline;
 mod checks;
-mod diagnosis;
 mod history;
 mod missed_write;
 mod starts;
@@ -25,7 +24,7 @@ use anyhow::Result;
 use self::baseline::start_client;
 use self::starts::UsualStart;
 use self::usage::Usage;
-use super::{Execution, Shared, record_report, server_ports};
+use super::{Execution, Shared, server_ports};
 use crate::cluster::Aliases;
 use crate::drill::client::{Client, NotStopped, ResourceUse};
 use crate::drill::context::RoundContext;
@@ -195,7 +194,7 @@ impl<'a> EtcdRounds<'a> {
             Some(plan) => Turn { execution, state: &mut self.state, plan }.run()?,
             None => self.state.without_fault(execution)?,
         };
-        record_report(context, self.state.turns.conclude(report, plan.is_some_and(Plan::needs_every_turn)))
+        context.record_report(self.state.turns.conclude(report, plan.is_some_and(Plan::needs_every_turn)))
     }
 
     /// Ends the service, if drill has started it.

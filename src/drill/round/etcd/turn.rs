@@ -15,8 +15,6 @@ use crate::record::{RoundReport, RoundResult};
 
 /// Limits how often the judge is asked.
 const JUDGE_INTERVAL: Duration = Duration::from_millis(200);
-/// With this variable, the record also gets each recording. `scripts/record-drills` makes test fixtures of them.
-const SAVE_RECORDINGS: &str = "PLAYDEAD_TEST_RECORDINGS";
 
 impl Turn<'_, '_> {
     pub(super) fn attempt(&mut self) -> Result<RoundReport, Stop> {
@@ -39,7 +37,7 @@ impl Turn<'_, '_> {
         }
         self.revoke_leases_and_count_events(&mut round)?;
 
-        self.save(&round)?;
+        self.execution.context.save_recording(self.plan.name, &round)?;
         let report = round.judge();
         self.state.previous = self.plan.name;
         if is_harmless_miss(&report) && self.uses_new_member(&round) {
@@ -290,16 +288,6 @@ impl Turn<'_, '_> {
         let now =
             self.state.usage.members(self.state.etcd, &self.execution.client.log(), fault.working_since, fault.down);
         now.members_in_use.iter().any(|member| !before.roles.members_in_use.contains(member))
-    }
-
-    fn save(&self, round: &Recording) -> Result<()> {
-        let context = self.execution.context;
-        if std::env::var_os(SAVE_RECORDINGS).is_some() {
-            context
-                .record
-                .file(format!("output/{}.json", context.step), &serde_json::to_vec(&(self.plan.name, round))?);
-        }
-        Ok(())
     }
 }
 

@@ -3,9 +3,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use anyhow::{Error, anyhow};
+
+use crate::drill::client::Log;
 use crate::drill::container::{OPTIONS_VARIABLE, OPTIONS_WITHOUT_ENGINE};
+use crate::drill::context::{RoundContext, Setup};
 use crate::drill::etcd::Etcd;
-use crate::drill::round::Execution;
 use crate::fault::Proto;
 use crate::linux::netns::NetNs;
 use crate::linux::process::environment;
@@ -32,10 +35,33 @@ const LOST_ENVIRONMENT_SIGNS: [&str; 10] = [
     "exit 127",
 ];
 
-impl Execution<'_> {
+/// What drill has seen of the service.
+pub(super) struct Symptoms<'a> {
+    pub(super) log: &'a Log,
+    pub(super) had_container_outside: bool,
+}
+
+impl Symptoms<'_> {
+    /// Adds the service's last line and the likely cause to `problem`.
+    pub(super) fn explain(&self, context: &RoundContext, etcd: &Etcd, problem: String) -> Error {
+        let mut text = problem;
+        if let Some(line) = self.log.last_messages().pop()
+            && !text.contains(&line)
+        {
+            text = format!("{text}; the service's last line: {line}");
+        }
+        if let Some(cause) = self.diagnose(context.setup, etcd, &text) {
+            text = format!("{text}; {cause}");
+        }
+        if !context.record.is_saved() {
+            text.push_str("; --out DIR saves all output");
+        }
+        anyhow!(text)
+    }
+
     /// `error` has the last output of the service and its request.
-    pub(super) fn diagnose(&self, etcd: &Etcd, error: &str) -> Option<String> {
-        let messages = self.client.log().last_messages().join("\n");
+    fn diagnose(&self, setup: &Setup, etcd: &Etcd, error: &str) -> Option<String> {
+        let messages = self.log.last_messages().join("\n");
         let output = format!("{error}\n{messages}").to_lowercase();
         let shows = |signs: &[&str]| signs.iter().any(|sign| output.contains(sign));
 
@@ -45,13 +71,13 @@ impl Execution<'_> {
         if shows(&MISSING_IMAGE_SIGNS) {
             return Some("drill pulls nothing, so build or pull the image first".into());
         }
-        if self.drill.container().is_some() && shows(&OPTION_CONFLICT_SIGNS) {
+        if setup.drill.container().is_some() && shows(&OPTION_CONFLICT_SIGNS) {
             return Some(format!(
                 "an option in the script conflicts with ${OPTIONS_VARIABLE}, which has --rm, --pull=never, --network \
                  and --no-healthcheck; remove the script's option"
             ));
         }
-        if self.client.had_container_outside() {
+        if self.had_container_outside {
             return Some(format!(
                 "the container was started outside the drill, and may still be running; remove it, and write \
                  `docker run ${OPTIONS_VARIABLE} ...` in the script"
@@ -68,7 +94,7 @@ impl Execution<'_> {
                 );
             }
         }
-        if shows(&LOST_ENVIRONMENT_SIGNS) && self.has_lost_environment() {
+        if shows(&LOST_ENVIRONMENT_SIGNS) && has_lost_environment(setup) {
             return Some("sudo has reset your PATH and variables; to keep them, run playdead without sudo".into());
         }
         None
@@ -96,15 +122,15 @@ impl Execution<'_> {
     }
 
     fn unanswered_endpoints(&self) -> Vec<SocketAddr> {
-        let sockets = &self.client.log().sockets;
+        let sockets = &self.log.sockets;
         let mut contacts = sockets.other_contacts(Duration::ZERO);
         contacts.retain(|contact| contact.proto == Proto::Tcp && !sockets.has_accepted(contact.endpoint));
         contacts.into_iter().map(|contact| contact.endpoint).collect()
     }
+}
 
-    /// Whether the commands run as a user who has typed sudo.
-    fn has_lost_environment(&self) -> bool {
-        let Ok(Some(caller)) = sudo_user() else { return false };
-        self.context.setup.privilege.user() == Some(&caller) && environment::kept_for(&caller).is_none()
-    }
+/// Whether the commands run as a user who has typed sudo.
+fn has_lost_environment(setup: &Setup) -> bool {
+    let Ok(Some(caller)) = sudo_user() else { return false };
+    setup.privilege.user() == Some(&caller) && environment::kept_for(&caller).is_none()
 }

@@ -1,0 +1,233 @@
+//! One of the two copies of `--leads`: its processes, and whether it is ready.
+//!
+//! A copy is whatever runs in its cgroups. It must connect to etcd from there, which shows that a freeze or a kill will
+//! reach the program.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+
+use super::log::Log;
+use super::process::{Launcher, Party};
+use super::repeat::{CheckRun, RepeatedCommand};
+use super::service::RunningService;
+use crate::cleanup::cancel::CancelToken;
+use crate::drill::context::RoundContext;
+use crate::drill::etcd::ServiceHost;
+use crate::drill::spec::{PairOptions, Patterns, scope_of_current_thread};
+use crate::fault::{FaultRequest, ProgramScope};
+use crate::inject::{Flow, Sockets};
+use crate::linux::netns::NetNs;
+use crate::linux::thread::{lock, on_own_thread};
+use crate::ops::{Injection, ObserveRequest, Subject, TargetSelector};
+
+/// Without `--ready`, a copy is ready this long after it has connected to etcd.
+const READY_AFTER_CONNECT: Duration = Duration::from_secs(3);
+const READY_INTERVAL: Duration = Duration::from_millis(500);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(in crate::drill) struct ServiceCopy {
+    pub(in crate::drill) name: String,
+    ready: Option<RepeatedCommand>,
+    /// The last run of `--ready` since [`check_readiness`](Self::check_readiness) has turned it on.
+    readiness: Option<CheckRun>,
+    is_checking_readiness: bool,
+    /// Dropped after the check, because it removes the check's containers too.
+    service: RunningService,
+    /// Dropped after the processes, which are in its observer's cgroup.
+    launcher: Launcher,
+    pub(super) log: Arc<Mutex<Log>>,
+    /// When drill saw the current run reach etcd.
+    connected: Option<Instant>,
+    next_sample: Instant,
+}
+
+impl ServiceCopy {
+    /// Does not start the copy. It writes to the transcript of `round_log`.
+    pub(in crate::drill) fn prepare(
+        context: &RoundContext,
+        options: &PairOptions,
+        host: &ServiceHost,
+        round_log: &Log,
+    ) -> Result<Self> {
+        // A thread's ID names the cgroup.
+        on_own_thread("copy", || {
+            let scope = scope_of_current_thread();
+            let variables = context.setup.script_template_on(host).env;
+            let service = RunningService::prepare_in(context, &scope, Some(&host.network), variables)?;
+            let service = service.context("internal error: --leads has no COMMAND")?;
+            let ready_timeout = context.setup.drill.limits.for_gaps();
+            Ok(Self {
+                name: host.name.clone(),
+                ready: options.ready.as_ref().map(|ready| RepeatedCommand::new(ready, READY_INTERVAL, ready_timeout)),
+                readiness: None,
+                is_checking_readiness: false,
+                launcher: launcher_on(context, host, scope, service.container_options.clone())?,
+                service,
+                log: Arc::new(Mutex::new(round_log.for_copy(&host.name)?)),
+                connected: None,
+                next_sample: Instant::now(),
+            })
+        })
+    }
+
+    pub(in crate::drill) fn log(&self) -> MutexGuard<'_, Log> {
+        lock(&self.log)
+    }
+
+    pub(super) fn container_options(&self) -> BTreeMap<Party, String> {
+        self.service.container_options.clone()
+    }
+
+    pub(in crate::drill) fn had_container_outside(&self) -> bool {
+        self.service.had_container_outside
+    }
+
+    pub(in crate::drill) fn set_up(&mut self, command: &str, timeout: Duration, cancel: &CancelToken) -> Result<()> {
+        self.launcher.set_up(command, timeout, &self.log, cancel)
+    }
+
+    pub(in crate::drill) fn start(&mut self) -> Result<()> {
+        // The traffic of the previous run must not count for this one.
+        self.sample()?;
+        self.connected = None;
+
+        let log = Arc::clone(&self.log);
+        self.service.start(&mut self.launcher, move |stream, line, is_complete| {
+            let mut log = lock(&log);
+            let now = log.start.elapsed();
+            log.add_line(now, stream, line, is_complete);
+        })?;
+        Ok(())
+    }
+
+    pub(in crate::drill) fn stop(&mut self) -> Result<()> {
+        self.service.stop().map(drop)
+    }
+
+    /// Kills all of its processes and containers.
+    pub(in crate::drill) fn kill(&mut self) -> Result<()> {
+        self.service.kill().map(drop)
+    }
+
+    pub(in crate::drill) fn set_frozen(&self, is_frozen: bool) -> Result<()> {
+        self.service.cgroups().context("internal error: the copy has no cgroup")?.set_frozen(is_frozen)
+    }
+
+    /// If the command has exited, kills the processes that it has left, and describes the exit.
+    pub(in crate::drill) fn take_exit(&mut self) -> Result<Option<String>> {
+        let Some(code) = self.service.exit()? else { return Ok(None) };
+        let printed = self.service.kill()?.unwrap_or_default();
+
+        let mut log = self.log();
+        let now = log.start.elapsed();
+        log.add_exit(now, code, &printed);
+        Ok(log.last_exit.clone())
+    }
+
+    /// Looks for its first connection to etcd, and runs `--ready` if that is on.
+    pub(in crate::drill) fn poll(&mut self) -> Result<()> {
+        if self.connected.is_none() && self.is_running() && Instant::now() >= self.next_sample {
+            self.sample()?;
+        }
+
+        let Some(ready) = &mut self.ready else { return Ok(()) };
+        if let Some(run) = ready.take_ended_run(&self.launcher)? {
+            if self.readiness.as_ref().is_none_or(|last| last.failure != run.failure) {
+                lock(&self.log).write("--ready", run.failure.as_deref().unwrap_or("ok"));
+            }
+            self.readiness = Some(run);
+        }
+        if ready.is_due() {
+            ready.spawn(&mut self.launcher, |_, _, _| {})?;
+        }
+        Ok(())
+    }
+
+    /// Adds its traffic since the last sample to the log.
+    pub(in crate::drill) fn sample(&mut self) -> Result<()> {
+        let sample = self.launcher.observer.sample()?;
+        if sample.exchanges.iter().any(|exchange| exchange.is_peer && exchange.flow != Flow::Sent) {
+            self.connected.get_or_insert_with(Instant::now);
+        }
+        self.next_sample = Instant::now() + SAMPLE_INTERVAL;
+
+        let mut log = self.log();
+        let now = log.start.elapsed();
+        log.sockets.add(now, sample);
+        Ok(())
+    }
+
+    fn is_running(&self) -> bool {
+        self.service.current_run().is_some()
+    }
+
+    /// Whether its current or last run has reached etcd.
+    pub(in crate::drill) fn has_connected(&self) -> bool {
+        self.connected.is_some()
+    }
+
+    /// Turns `--ready` on or off. Each change forgets the earlier runs.
+    pub(in crate::drill) fn check_readiness(&mut self, is_on: bool) {
+        if let Some(ready) = &mut self.ready
+            && is_on != self.is_checking_readiness
+        {
+            self.is_checking_readiness = is_on;
+            self.readiness = None;
+            if is_on { ready.start_at(Instant::now()) } else { ready.stop() }
+        }
+    }
+
+    /// `None` if it is ready.
+    pub(in crate::drill) fn reason_for_not_ready(&self) -> Option<String> {
+        let Some(connected) = self.connected else { return Some("it has not connected to etcd".into()) };
+        if self.ready.is_some() {
+            return match &self.readiness {
+                Some(run) => run.failure.as_ref().map(|failure| format!("--ready failed: {failure}")),
+                None => Some("--ready has not ended".into()),
+            };
+        }
+        if self.is_running() && connected.elapsed() >= READY_AFTER_CONNECT {
+            return None;
+        }
+        Some(format!("it has not stayed up for {READY_AFTER_CONNECT:?} after connecting to etcd"))
+    }
+}
+
+/// Starts commands on the host. Its observer sees their traffic with etcd.
+pub(super) fn launcher_on(
+    context: &RoundContext,
+    host: &ServiceHost,
+    scope: ProgramScope,
+    container_options: BTreeMap<Party, String>,
+) -> Result<Launcher> {
+    let setup = context.setup;
+    let etcd = setup.etcd.as_ref().context("internal error: the pair has no lab")?;
+    let selectors = vec![TargetSelector::Node(host.name.clone())];
+
+    // This fault is never committed. It only tells the observer which endpoints are etcd's.
+    let request = FaultRequest { scope: Some(scope.clone()), connects_to: None, ..setup.drill.request.clone() };
+    let injection =
+        Injection { subject: Subject::Fault { request, selectors: selectors.clone(), seed: 0 }, flap: None };
+    let parts = setup.prepare_injection(&injection, false, &mut Sockets::default())?.describe()?.parts;
+    let faults = parts.into_iter().map(|part| part.fault).collect();
+    let (observer, notes) = setup.executor.observe(ObserveRequest { commands: scope, faults, selectors })?;
+    for text in notes {
+        context.record.note(text);
+    }
+
+    Ok(Launcher {
+        template: setup.script_template_on(host),
+        privilege: setup.privilege.clone(),
+        guard: context.guard.clone(),
+        patterns: Patterns::default(),
+        namespace: Some(Arc::new(NetNs::named(&host.network.netns)?.with_host_name(&host.name))),
+        observer,
+        healthy_endpoints: Some(etcd.endpoints_without(&[])),
+        observes_checks: false,
+        tls_variables: Arc::default(),
+        container_options,
+    })
+}

@@ -1,0 +1,88 @@
+//! Repeats `--leads` for one copy.
+//!
+//! etcd never names two leaders, so a check that asks etcd would pass every service. The run after the first yes is
+//! therefore observed, and ends the drill if it contacts a member. Observing every run would be too slow.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+use super::copy::{ServiceCopy, launcher_on};
+use super::log::Log;
+use super::process::Launcher;
+use super::repeat::{CheckRun, RepeatedCommand};
+use crate::drill::context::RoundContext;
+use crate::drill::etcd::ServiceHost;
+use crate::drill::spec::scope_of_current_thread;
+use crate::linux::thread::{lock, on_own_thread};
+
+const INTERVAL: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(in crate::drill) struct LeadsCheck {
+    command: RepeatedCommand,
+    launcher: Launcher,
+    log: Arc<Mutex<Log>>,
+    /// The last answer. The transcript has only the changes.
+    last_answer: &'static str,
+    has_been_observed: bool,
+}
+
+impl LeadsCheck {
+    pub(in crate::drill) fn new(
+        context: &RoundContext,
+        command: &str,
+        host: &ServiceHost,
+        copy: &ServiceCopy,
+    ) -> Result<Self> {
+        let options = copy.container_options();
+        let launcher = on_own_thread("check", || launcher_on(context, host, scope_of_current_thread(), options))?;
+        let mut command = RepeatedCommand::new(command, INTERVAL, TIMEOUT);
+        command.start_at(Instant::now());
+        Ok(Self { command, launcher, log: Arc::clone(&copy.log), last_answer: "", has_been_observed: false })
+    }
+
+    pub(in crate::drill) fn start_if_due(&mut self) -> Result<()> {
+        if self.command.is_due() {
+            self.command.spawn(&mut self.launcher, |_, _, _| {})?;
+        }
+        Ok(())
+    }
+
+    pub(in crate::drill) fn take_ended_run(&mut self) -> Result<Option<CheckRun>> {
+        let Some(run) = self.command.take_ended_run(&self.launcher)? else { return Ok(None) };
+        self.write_change(&run);
+
+        if self.launcher.observes_checks {
+            self.launcher.observes_checks = false;
+            self.has_been_observed = true;
+            self.refuse_use_of_etcd()?;
+        } else if run.failure.is_none() && !self.has_been_observed {
+            self.launcher.observes_checks = true;
+        }
+        Ok(Some(run))
+    }
+
+    fn refuse_use_of_etcd(&mut self) -> Result<()> {
+        let exchanges = self.launcher.observer.sample()?.exchanges;
+        ensure!(
+            !exchanges.iter().any(|exchange| exchange.is_peer),
+            "--leads contacts etcd, which never names two leaders; make it ask the copy itself, or try the leader's work"
+        );
+        Ok(())
+    }
+
+    fn write_change(&mut self, run: &CheckRun) {
+        let answer = match run.failure {
+            None => "yes",
+            Some(_) if run.has_timed_out => "no answer",
+            Some(_) => "no",
+        };
+        if answer != self.last_answer {
+            self.last_answer = answer;
+            let details = run.failure.as_ref().map(|failure| format!(" ({failure})")).unwrap_or_default();
+            lock(&self.log).write("--leads", &format!("{answer}{details}"));
+        }
+    }
+}

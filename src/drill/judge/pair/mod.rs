@@ -1,0 +1,207 @@
+//! The judge of the rounds with two copies. Its only evidence about the service is the answers of `--leads`, so it uses
+//! nothing of the other judges. It has no clock and does no I/O.
+//!
+//! Two leaders are direct evidence, and stand whatever else went wrong. The other rules measure time, so a pause of
+//! drill, a broken fault or a broken cluster overrides them.
+
+mod recording;
+mod strips;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+pub(crate) use self::recording::PairRecording;
+use self::recording::RESUME_GRACE;
+pub(in crate::drill) use self::recording::{Answer, Check, CopyRecording, Kill, NEVER, NotReady, Span, other};
+use crate::drill::spec::PairFailure;
+use crate::record::outcome::{Note, Outcome, PairMoment, PairOutcome, Stage};
+use crate::record::{CopyReport, EtcdRound, PairRound, RoundReport};
+
+/// A longer pause of drill could hide two leaders.
+const MAX_PAUSE: Duration = Duration::from_secs(3);
+/// A shorter time in which neither copy said yes is only the pause between two checks.
+const MIN_VACANCY: Duration = Duration::from_millis(500);
+
+impl PairRecording {
+    pub(crate) fn judge(&self) -> RoundReport {
+        let mut copies = Vec::new();
+        for (copy, each_second) in self.copies.iter().zip(self.strips()) {
+            let name = copy.name.clone();
+            copies.push(CopyReport { name, each_second, exits: copy.exits.clone(), last_messages: Vec::new() });
+        }
+        let pair = PairRound {
+            ttl_ms: ms(self.ttl),
+            leader: self.name(self.leader),
+            copies,
+            both_led_ms: ms(self.overlaps().into_iter().map(Span::length).sum()),
+            neither_led_ms: ms(self.vacancies().into_iter().map(Span::length).sum()),
+            takeover_ms: self.takeover().map(ms),
+            takeover_after_kill_ms: self.takeover_after_kill().map(ms),
+            is_step_down_unseen: self.is_step_down_unseen(),
+        };
+        let report = RoundReport {
+            kind: self.failure.name(),
+            longest_gap_ms: ms(self.longest_gap().map(Span::length).unwrap_or_default()),
+            paused_ms: ms(self.longest_pause),
+            etcd: Some(EtcdRound { notes: self.notes(), pair: Some(pair), ..EtcdRound::default() }),
+            ..RoundReport::default()
+        };
+        report.with_outcome(self.outcome())
+    }
+
+    fn outcome(&self) -> Outcome {
+        if let Some(outcome) = self.two_leaders() {
+            return Outcome::Pair(outcome);
+        }
+        if let Some(outcome) = self.broken_test() {
+            return outcome;
+        }
+        let problem = self.needless_takeover().or_else(|| self.no_leader()).or_else(|| self.not_rejoined());
+        Outcome::Pair(problem.or_else(|| self.lack_of_evidence()).unwrap_or_else(|| self.pass()))
+    }
+
+    fn two_leaders(&self) -> Option<PairOutcome> {
+        let overlaps = self.overlaps();
+        Some(PairOutcome::TwoLeaders {
+            when: self.moment(overlaps.first()?.start),
+            length: overlaps.iter().map(|overlap| overlap.length()).sum(),
+        })
+    }
+
+    fn broken_test(&self) -> Option<Outcome> {
+        if self.longest_pause > MAX_PAUSE {
+            return Some(Outcome::Paused(self.longest_pause));
+        }
+        if !self.fault_problems.is_empty() {
+            return Some(Outcome::Inconclusive { reasons: self.fault_problems.clone(), hint: None });
+        }
+        self.unhealthy_cluster.clone().map(Outcome::Unhealthy)
+    }
+
+    fn needless_takeover(&self) -> Option<PairOutcome> {
+        if self.failure != PairFailure::LeaderBlips {
+            return None;
+        }
+        Some(PairOutcome::NeedlessTakeover { copy: self.name(other(self.leader)), after: self.takeover()? })
+    }
+
+    fn no_leader(&self) -> Option<PairOutcome> {
+        let gap = self.gaps().into_iter().find(|gap| gap.length() > self.gap_limit())?;
+        let mut checks = self.copies.iter().flat_map(|copy| &copy.checks).filter(|check| gap.contains(check.span));
+        Some(PairOutcome::NoLeader {
+            when: self.moment(gap.start),
+            length: gap.length(),
+            ttl: self.ttl,
+            limit: self.limit,
+            has_only_timeouts: checks.all(|check| check.answer == Answer::Timeout),
+        })
+    }
+
+    fn not_rejoined(&self) -> Option<PairOutcome> {
+        let NotReady { copy, waited, reason } = self.not_ready.clone()?;
+        Some(PairOutcome::NotRejoined {
+            copy: self.name(copy),
+            when: self.moment(waited.start),
+            length: waited.length(),
+            reason,
+        })
+    }
+
+    fn lack_of_evidence(&self) -> Option<PairOutcome> {
+        if self.has_missed {
+            let victim = if self.failure == PairFailure::StandbyCutOff { other(self.leader) } else { self.leader };
+            return Some(PairOutcome::NotAffected(self.name(victim)));
+        }
+        let has_hit_wrong_copy = self.sole_leader_at(self.fault.start) != Some(self.leader);
+        (has_hit_wrong_copy || !self.is_complete).then_some(PairOutcome::Unsteady)
+    }
+
+    fn pass(&self) -> PairOutcome {
+        let takeover = match self.failure {
+            PairFailure::LeaderCutOff | PairFailure::LeaderFrozen => self.takeover(),
+            PairFailure::StandbyCutOff | PairFailure::BothAlone => self.takeover_after_kill(),
+            PairFailure::LeaderBlips => None,
+        };
+        PairOutcome::OneLeader { takeover }
+    }
+
+    /// From the start of the failure to the first yes of the standby, unless that follows the kill.
+    fn takeover(&self) -> Option<Duration> {
+        let standby = &self.copies[other(self.leader)];
+        let end = self.kill.map_or(NEVER, |kill| kill.span.start);
+        let mut checks = standby.checks.iter().filter(|check| (self.fault.start..end).contains(&check.span.end));
+        checks.find(|check| standby.says_yes(check))?.span.end.checked_sub(self.fault.start)
+    }
+
+    fn takeover_after_kill(&self) -> Option<Duration> {
+        let kill = self.kill?.span;
+        self.time_to_leader(kill.start).filter(|time| *time <= kill.length())
+    }
+
+    fn longest_gap(&self) -> Option<Span> {
+        self.gaps().into_iter().max_by_key(|gap| gap.length())
+    }
+
+    /// The times since the start of the failure in which neither copy has led, whether or not it could reach etcd.
+    pub(in crate::drill) fn vacancies(&self) -> Vec<Span> {
+        let mut leading: Vec<_> = self.copies.iter().flat_map(CopyRecording::leading_spans).collect();
+        leading.push(Span::starting_at(self.end));
+        leading.sort_by_key(|span| span.start);
+
+        let mut vacancies = Vec::new();
+        let mut covered = self.fault.start;
+        for span in leading {
+            vacancies.push(Span { start: covered, end: span.start });
+            covered = covered.max(span.end);
+        }
+        vacancies.retain(|vacancy| vacancy.length() >= MIN_VACANCY);
+        vacancies
+    }
+
+    /// Whether the cut-off leader's checks have only timed out since its last yes.
+    fn is_step_down_unseen(&self) -> bool {
+        let leader = &self.copies[self.leader];
+        let has_exited = leader.absences.iter().any(|absence| absence.span.overlaps(self.fault));
+        let mut under_fault = leader.checks.iter().filter(|check| self.fault.contains(check.span));
+        let ends_with_timeout = under_fault.clone().next_back().is_some_and(|check| check.answer == Answer::Timeout);
+        let has_said_no =
+            under_fault.rfind(|check| check.answer != Answer::Timeout).is_some_and(|check| check.answer == Answer::No);
+        self.failure == PairFailure::LeaderCutOff && ends_with_timeout && !has_said_no && !has_exited
+    }
+
+    fn notes(&self) -> Vec<Note> {
+        if self.failure != PairFailure::LeaderFrozen {
+            return Vec::new();
+        }
+        let leader = &self.copies[self.leader];
+        let grace = Span { start: self.fault.end, end: self.fault.end.saturating_add(RESUME_GRACE) };
+        let last_yes = leader.checks.iter().rfind(|check| check.answer == Answer::Yes && grace.overlaps(check.span));
+        match last_yes {
+            // A leader that nobody has replaced is right to go on.
+            Some(check) if self.takeover().is_some() => {
+                let length = check.span.end.min(grace.end).saturating_sub(grace.start);
+                vec![Note::LedAfterResume { copy: leader.name.clone(), length }]
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Relates a time to the last step before it.
+    fn moment(&self, time: Duration) -> PairMoment {
+        let kill = self.kill.map(|kill| kill.span).unwrap_or_default();
+        let ending = if self.failure == PairFailure::LeaderFrozen { Stage::Resume } else { Stage::Heal };
+        let steps = [(Stage::Restart, kill.end), (Stage::Kill, kill.start), (ending, self.fault.end)];
+        let (stage, start) =
+            steps.into_iter().find(|(_, start)| *start <= time).unwrap_or((Stage::Failure, self.fault.start));
+        PairMoment { stage, after: time.saturating_sub(start) }
+    }
+
+    fn name(&self, copy: usize) -> String {
+        self.copies[copy].name.clone()
+    }
+}
+
+fn ms(time: Duration) -> f64 {
+    (time.as_secs_f64() * 1e6).round() / 1e3
+}

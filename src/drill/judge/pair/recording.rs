@@ -1,0 +1,276 @@
+//! What a round with two copies has seen, and the questions that both the judge and the runner ask of it.
+//!
+//! The copies are checked independently, so their latest answers are never compared to find two leaders: that would
+//! accuse a clean hand-over. An answer is dated by the end of its check.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::drill::spec::PairFailure;
+
+/// A frozen leader cannot know that its lease has expired, so it gets this long to notice.
+pub(super) const RESUME_GRACE: Duration = Duration::from_secs(5);
+/// A marker file outlives a kill, so a start script gets this long to remove it.
+const START_GRACE: Duration = Duration::from_secs(1);
+/// The time of something that has not happened yet.
+pub(in crate::drill) const NEVER: Duration = Duration::MAX;
+
+/// Times count from the start of the round. A copy is identified by its index in `copies`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct PairRecording {
+    pub(crate) failure: PairFailure,
+    pub(in crate::drill) ttl: Duration,
+    /// How much longer than the TTL there may be no leader.
+    pub(in crate::drill) limit: Duration,
+    pub(in crate::drill) copies: [CopyRecording; 2],
+    /// The copy that led when the failure began.
+    pub(in crate::drill) leader: usize,
+    /// In `both-alone`, it ends when etcd has a quorum again.
+    pub(in crate::drill) fault: Span,
+    /// Whether the failure consisted of rules, and no program met them.
+    pub(in crate::drill) has_missed: bool,
+    /// Why the rules may not have lasted.
+    pub(in crate::drill) fault_problems: Vec<String>,
+    pub(in crate::drill) kill: Option<Kill>,
+    pub(in crate::drill) not_ready: Option<NotReady>,
+    /// The state of the cluster, if it was unhealthy at the end.
+    pub(in crate::drill) unhealthy_cluster: Option<String>,
+    /// The longest time in which drill could neither start nor end a check.
+    pub(in crate::drill) longest_pause: Duration,
+    /// Whether all steps of the round have run.
+    pub(in crate::drill) is_complete: bool,
+    pub(in crate::drill) end: Duration,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(in crate::drill) struct CopyRecording {
+    pub(in crate::drill) name: String,
+    pub(in crate::drill) checks: Vec<Check>,
+    /// When it was dead or frozen. The first one lasts until its first start.
+    pub(in crate::drill) absences: Vec<Absence>,
+    /// Describes each time that it has exited by itself.
+    pub(in crate::drill) exits: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(in crate::drill) struct Check {
+    pub(in crate::drill) span: Span,
+    pub(in crate::drill) answer: Answer,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::drill) enum Answer {
+    Yes,
+    No,
+    Timeout,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(in crate::drill) struct Absence {
+    pub(in crate::drill) span: Span,
+    pub(in crate::drill) is_freeze: bool,
+}
+
+/// The kill of the leader, with which most rounds end.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(in crate::drill) struct Kill {
+    pub(in crate::drill) copy: usize,
+    /// Until drill has started the copy again.
+    pub(in crate::drill) span: Span,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(in crate::drill) struct NotReady {
+    pub(in crate::drill) copy: usize,
+    pub(in crate::drill) waited: Span,
+    pub(in crate::drill) reason: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::drill) struct Span {
+    pub(in crate::drill) start: Duration,
+    pub(in crate::drill) end: Duration,
+}
+
+impl Default for Span {
+    fn default() -> Self {
+        Self::starting_at(NEVER)
+    }
+}
+
+impl Span {
+    pub(in crate::drill) fn starting_at(start: Duration) -> Self {
+        Self { start, end: NEVER }
+    }
+
+    pub(in crate::drill) fn length(self) -> Duration {
+        self.end.saturating_sub(self.start)
+    }
+
+    pub(super) fn overlaps(self, other: Self) -> bool {
+        self.start < other.end && other.start < self.end
+    }
+
+    pub(super) fn contains(self, other: Self) -> bool {
+        self.start <= other.start && other.end <= self.end
+    }
+}
+
+impl Absence {
+    /// When the copy's checks do not count.
+    pub(super) fn with_grace(self) -> Span {
+        let grace = if self.is_freeze { RESUME_GRACE } else { START_GRACE };
+        Span { end: self.span.end.saturating_add(grace), ..self.span }
+    }
+}
+
+impl CopyRecording {
+    pub(in crate::drill) fn new(name: String) -> Self {
+        let mut copy = Self { name, ..Self::default() };
+        copy.begin_absence(Duration::ZERO, false);
+        copy
+    }
+
+    pub(in crate::drill) fn begin_absence(&mut self, now: Duration, is_freeze: bool) {
+        self.end_absence(now);
+        self.absences.push(Absence { span: Span::starting_at(now), is_freeze });
+    }
+
+    pub(in crate::drill) fn end_absence(&mut self, now: Duration) {
+        if let Some(absence) = self.absences.last_mut() {
+            absence.span.end = absence.span.end.min(now);
+        }
+    }
+
+    pub(in crate::drill) fn is_absent(&self) -> bool {
+        self.absences.last().is_some_and(|absence| absence.span.end == NEVER)
+    }
+
+    pub(in crate::drill) fn is_frozen(&self) -> bool {
+        self.absences.last().is_some_and(|absence| absence.is_freeze && absence.span.end == NEVER)
+    }
+
+    fn counts(&self, check: &Check) -> bool {
+        !self.absences.iter().any(|absence| absence.with_grace().overlaps(check.span))
+    }
+
+    pub(super) fn says_yes(&self, check: &Check) -> bool {
+        check.answer == Answer::Yes && self.counts(check)
+    }
+
+    /// Whether its last check before `time` said yes, and it has been present since.
+    pub(in crate::drill) fn leads_at(&self, time: Duration) -> bool {
+        let Some(last) = self.checks.iter().rfind(|check| check.span.end <= time) else { return false };
+        self.says_yes(&Check { span: Span { end: time, ..last.span }, ..*last })
+    }
+
+    pub(in crate::drill) fn count_checks_since(&self, time: Duration) -> usize {
+        self.checks.iter().rev().take_while(|check| check.span.start >= time).count()
+    }
+
+    /// Each unbroken series of checks that said yes.
+    pub(super) fn yes_runs(&self) -> Vec<&[Check]> {
+        let mut runs: Vec<_> = self.checks.chunk_by(|earlier, later| self.continues(earlier, later)).collect();
+        runs.retain(|run| self.says_yes(&run[0]));
+        runs
+    }
+
+    fn continues(&self, earlier: &Check, later: &Check) -> bool {
+        let both = Check { span: Span { start: earlier.span.start, end: later.span.end }, ..*later };
+        earlier.answer == Answer::Yes && self.says_yes(&both)
+    }
+
+    /// The spans of the [`yes_runs`](Self::yes_runs).
+    pub(in crate::drill) fn leading_spans(&self) -> Vec<Span> {
+        self.yes_runs().into_iter().map(span_of).collect()
+    }
+}
+
+fn span_of(run: &[Check]) -> Span {
+    Span { start: run[0].span.start, end: run[run.len() - 1].span.end }
+}
+
+/// Whether a whole check of `inner` lies between two checks of `outer`. Slow checks leave no room between consecutive
+/// ones, so any two of the run will do.
+fn encloses(outer: &[Check], inner: &[Check]) -> bool {
+    let between = Span { start: outer[0].span.end, end: outer[outer.len() - 1].span.start };
+    inner.iter().any(|check| between.contains(check.span))
+}
+
+pub(in crate::drill) fn other(copy: usize) -> usize {
+    1 - copy
+}
+
+impl PairRecording {
+    /// The times in which both copies have certainly led, in order.
+    pub(in crate::drill) fn overlaps(&self) -> Vec<Span> {
+        let second_runs = self.copies[1].yes_runs();
+        let mut overlaps = Vec::new();
+        for first in self.copies[0].yes_runs() {
+            for &second in &second_runs {
+                if encloses(first, second) || encloses(second, first) {
+                    let start = span_of(first).start.max(span_of(second).start);
+                    let end = span_of(first).end.min(span_of(second).end);
+                    overlaps.push(Span { start, end });
+                }
+            }
+        }
+        overlaps
+    }
+
+    /// The copy that leads at `time`, if the other does not.
+    pub(in crate::drill) fn sole_leader_at(&self, time: Duration) -> Option<usize> {
+        (0..2).find(|&copy| self.copies[copy].leads_at(time) && !self.copies[other(copy)].leads_at(time))
+    }
+
+    fn is_cut_off(&self, copy: usize, span: Span) -> bool {
+        let is_victim = match self.failure {
+            PairFailure::LeaderCutOff => copy == self.leader,
+            PairFailure::StandbyCutOff => copy != self.leader,
+            PairFailure::BothAlone => true,
+            PairFailure::LeaderFrozen | PairFailure::LeaderBlips => false,
+        };
+        is_victim && self.fault.overlaps(span)
+    }
+
+    /// The times since the start of the failure at which a copy that could reach a quorum has said yes, in order.
+    fn times_with_leader(&self) -> Vec<Duration> {
+        let mut times = Vec::new();
+        for (index, copy) in self.copies.iter().enumerate() {
+            for check in copy.checks.iter().filter(|check| check.span.end > self.fault.start) {
+                if copy.says_yes(check) && !self.is_cut_off(index, check.span) {
+                    times.push(check.span.end);
+                }
+            }
+        }
+        times.sort();
+        times
+    }
+
+    /// How long after `since` there was such a leader.
+    pub(in crate::drill) fn time_to_leader(&self, since: Duration) -> Option<Duration> {
+        self.times_with_leader().into_iter().find_map(|time| time.checked_sub(since))
+    }
+
+    /// The times without such a leader. Each begins with a yes, or with the cut, freeze, kill or return of the quorum.
+    /// The last one is still open.
+    pub(in crate::drill) fn gaps(&self) -> Vec<Span> {
+        let first = if self.failure == PairFailure::BothAlone { self.fault.end } else { self.fault.start };
+        let mut bounds = self.times_with_leader();
+        bounds.extend(self.kill.map(|kill| kill.span.start));
+        bounds.extend([first, self.end]);
+        bounds.retain(|time| (first..=self.end).contains(time));
+        bounds.sort();
+        bounds.windows(2).map(|pair| Span { start: pair[0], end: pair[1] }).collect()
+    }
+
+    pub(in crate::drill) fn gap_limit(&self) -> Duration {
+        self.ttl + self.limit
+    }
+
+    /// Whether the open gap has failed the round.
+    pub(in crate::drill) fn is_leader_overdue(&self) -> bool {
+        self.gaps().last().is_some_and(|gap| gap.length() > self.gap_limit())
+    }
+}

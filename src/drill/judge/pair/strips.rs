@@ -1,0 +1,48 @@
+//! Draws what each copy has answered. Both strips have the same columns, and no rule depends on them.
+
+use std::time::Duration;
+
+use super::recording::{Answer, CopyRecording, PairRecording, Span};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// How much of the time before the failure is drawn.
+const LEAD: Duration = Duration::from_secs(3);
+
+impl PairRecording {
+    /// One character for each second, and `|` for the start and the end of the failure and for the kill.
+    pub(super) fn strips(&self) -> [String; 2] {
+        let mut bounds = vec![self.fault.start.saturating_sub(LEAD), self.fault.start, self.fault.end];
+        bounds.extend(self.kill.map(|kill| kill.span.start));
+        bounds.retain(|time| *time <= self.end);
+        bounds.push(self.end);
+
+        self.copies.each_ref().map(|copy| {
+            let parts = bounds.windows(2).map(|pair| draw(copy, Span { start: pair[0], end: pair[1] }));
+            parts.collect::<Vec<_>>().join("|")
+        })
+    }
+}
+
+/// Leaves out a last second of which less than half lies in the span.
+fn draw(copy: &CopyRecording, span: Span) -> String {
+    let mut strip = String::new();
+    let mut middle = span.start + SECOND / 2;
+    while middle < span.end {
+        strip.push(symbol_at(copy, middle));
+        middle += SECOND;
+    }
+    strip
+}
+
+fn symbol_at(copy: &CopyRecording, time: Duration) -> char {
+    let instant = Span { start: time, end: time };
+    if copy.absences.iter().any(|absence| absence.span.contains(instant)) {
+        return '-';
+    }
+    let latest = copy.checks.iter().rfind(|check| check.span.start <= time);
+    match latest.map(|check| check.answer) {
+        Some(Answer::Yes) => 'L',
+        Some(Answer::No) => '.',
+        Some(Answer::Timeout) | None => '?',
+    }
+}

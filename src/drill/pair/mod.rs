@@ -1,0 +1,154 @@
+//! The rounds of `--leads`. Each has its own lab, work directory and pair of copies, so none inherits keys, files or
+//! damage from another.
+//!
+//! The round's thread runs the steps and restarts a copy that exits. Each copy's `--leads` has a thread of its own, so
+//! that a slow step cannot delay a check. All of them write to one [`PairRecording`], which is all that the judge sees.
+//!
+//! `start` brings up the pair, `steps` has the failures, and `waits` what the steps wait for.
+
+mod journal;
+mod start;
+mod steps;
+mod waits;
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+
+use self::journal::Journal;
+use super::client::{LeadsCheck, Log, ServiceCopy};
+use super::context::{RoundContext, SHARED_SUBDIRECTORY, Setup};
+use super::etcd::{Etcd, LabConditions};
+use super::judge::pair::{CopyRecording, PairRecording, Span};
+use super::spec::{Drill, PairFailure, PairOptions};
+use crate::cleanup::cancel::CancelToken;
+use crate::cleanup::guard::Guard;
+use crate::linux::process::privilege::Privilege;
+use crate::linux::thread::start_in;
+use crate::ops::Executor;
+use crate::record::{CopySpans, Event, RoundReport};
+
+/// How to create the lab of a round.
+pub(crate) struct PairLabs {
+    pub(crate) conditions: LabConditions,
+    pub(crate) privilege: Privilege,
+}
+
+struct PairRound<'a> {
+    context: &'a RoundContext<'a>,
+    etcd: &'a Etcd,
+    options: &'a PairOptions,
+    journal: &'a Journal,
+    copies: &'a mut [ServiceCopy],
+    /// When to start each copy that has exited by itself.
+    restarts: [Option<Instant>; 2],
+    /// Has the transcript that both copies share.
+    log: Log,
+}
+
+impl PairLabs {
+    /// Starts a lab that ends with the result. `job` differs between the rounds that run at the same time.
+    pub(super) fn set_up(&self, whole: &Drill, step: &str, job: usize, guard: &Guard) -> Result<Setup> {
+        let mut drill = whole.clone();
+        drill.etcd.as_mut().context("internal error: --leads needs --etcd")?.job = job;
+        // The record matches a heal to its fault by name.
+        drill.request.name = drill.request.name.and_then(|name| format!("{name}-step{step}").parse().ok());
+
+        let (etcd, cluster) = Etcd::in_private_lab(&self.conditions)?;
+        let mut subdirectories: Vec<_> = etcd.service_hosts().iter().map(|host| host.name.clone()).collect();
+        subdirectories.push(SHARED_SUBDIRECTORY.into());
+
+        let mut setup = Setup::on_etcd(drill, Executor::direct(cluster), etcd, self.privilege.clone())?;
+        setup.work.subdirectories = subdirectories;
+        setup.work.create(guard, &setup.privilege)?;
+        Ok(setup)
+    }
+}
+
+/// Returns an error if the pair does not work without a fault.
+pub(super) fn run(failure: PairFailure, context: &RoundContext) -> Result<RoundReport> {
+    let drill = &context.setup.drill;
+    let options = drill.pair().context("internal error: the drill has no --leads")?;
+    let etcd = context.setup.etcd.as_ref().context("internal error: the pair has no lab")?;
+    let log = Log::of_pair()?;
+
+    let mut recording = PairRecording { failure, limit: drill.limits.for_gaps(), ..PairRecording::default() };
+    let mut copies = Vec::new();
+    let mut checks = Vec::new();
+    for (index, host) in etcd.service_hosts().iter().enumerate() {
+        let copy = ServiceCopy::prepare(context, options, host, &log)?;
+        checks.push(LeadsCheck::new(context, &options.leads, host, &copy)?);
+        copies.push(copy);
+        recording.copies[index] = CopyRecording::new(host.name.clone());
+    }
+
+    let journal = &Journal::new(log.start, recording);
+    let mut round = PairRound { context, etcd, options, journal, copies: &mut copies, restarts: [None; 2], log };
+    let finished = &CancelToken::new();
+    let result = thread::scope(|scope| {
+        let _stop_checks = finished.cancel_on_drop();
+        for (index, check) in checks.into_iter().enumerate() {
+            start_in(scope, move || journal.record_checks(index, check, finished))?;
+        }
+        round.start_pair()?;
+        round.run_steps(failure)
+    });
+
+    let recording = journal.read().clone();
+    let output = round.record(&recording);
+    result?;
+    context.save_recording(failure.name(), &recording)?;
+    Ok(round.add_output(recording.judge(), output))
+}
+
+impl PairRound<'_> {
+    fn phase(&mut self, text: &str) {
+        self.log.write("playdead", text);
+        self.context.record.add(Event::Phase { text: text.to_owned() });
+    }
+
+    fn name(&self, copy: usize) -> String {
+        self.copies[copy].name.clone()
+    }
+
+    /// Returns the name of the file with the output of both copies.
+    fn record(&self, recording: &PairRecording) -> String {
+        let RoundContext { record, step, .. } = self.context;
+        let mut copies = Vec::new();
+        for copy in &recording.copies {
+            copies.push(CopySpans { name: copy.name.clone(), leads: self.in_record_time(&copy.leading_spans()) });
+        }
+
+        let output = record.output(step, &self.log.transcript);
+        record.add(Event::Client {
+            begin_ms: record.ms(self.log.start),
+            successes: Vec::new(),
+            errors: Vec::new(),
+            gaps: self.in_record_time(&recording.vacancies()),
+            marks: Vec::new(),
+            copies,
+            output: output.clone(),
+        });
+        output
+    }
+
+    fn in_record_time(&self, spans: &[Span]) -> Vec<[f64; 2]> {
+        let ms = |time: Duration| self.context.record.ms(self.log.start + time);
+        spans.iter().map(|span| [ms(span.start), ms(span.end)]).collect()
+    }
+
+    fn add_output(&self, mut report: RoundReport, output: String) -> RoundReport {
+        let has_passed = report.reasons.is_empty();
+        let details = report.etcd.get_or_insert_default();
+        details.log = self.context.record.is_saved().then_some(output);
+        if let Some(pair) = &mut details.pair
+            && !has_passed
+        {
+            for (reported, copy) in pair.copies.iter_mut().zip(&*self.copies) {
+                reported.last_messages = copy.log().last_messages();
+            }
+        }
+        report
+    }
+}

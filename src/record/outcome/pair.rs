@@ -1,0 +1,134 @@
+//! How a round with two copies has ended. The codes in JSON must not change.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::wording::{Wording, seconds, summary};
+use crate::record::RoundResult::{self, Failed, Passed, Untested};
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum PairOutcome {
+    /// With the time of the round's first required takeover. `leader-blips` has none.
+    OneLeader {
+        takeover: Option<Duration>,
+    },
+    /// `length` is the sum of all overlaps.
+    TwoLeaders {
+        when: PairMoment,
+        length: Duration,
+    },
+    NoLeader {
+        when: PairMoment,
+        length: Duration,
+        ttl: Duration,
+        limit: Duration,
+        has_only_timeouts: bool,
+    },
+    NotRejoined {
+        copy: String,
+        when: PairMoment,
+        length: Duration,
+        reason: String,
+    },
+    NeedlessTakeover {
+        copy: String,
+        after: Duration,
+    },
+    /// This copy did not use etcd under the fault.
+    NotAffected(String),
+    /// The leadership changed just before the fault, or the round could not find one leader for its next step.
+    Unsteady,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct PairMoment {
+    pub(crate) stage: Stage,
+    pub(crate) after: Duration,
+}
+
+/// The last step of a round so far.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    Failure,
+    Heal,
+    /// The end of a freeze.
+    Resume,
+    Kill,
+    /// The start of the killed copy.
+    Restart,
+}
+
+impl PairOutcome {
+    pub(super) fn result_and_code(&self) -> (RoundResult, &'static str) {
+        match self {
+            Self::OneLeader { .. } => (Passed, "ok"),
+            Self::TwoLeaders { .. } => (Failed, "two-leaders"),
+            Self::NoLeader { .. } => (Failed, "no-leader"),
+            Self::NotRejoined { .. } => (Failed, "not-rejoined"),
+            Self::NeedlessTakeover { .. } => (Failed, "needless-takeover"),
+            Self::NotAffected(_) => (Untested, "not-affected"),
+            Self::Unsteady => (Untested, "unsteady"),
+        }
+    }
+
+    pub(super) fn wording(&self) -> Wording {
+        match self {
+            Self::OneLeader { takeover: Some(time) } => summary(format!("takeover after {}", seconds(*time))),
+            Self::OneLeader { takeover: None } => summary("no takeover"),
+            Self::TwoLeaders { when, length } => summary("two leaders")
+                .reason(format!("both copies led for {}, starting {when}", seconds(*length)))
+                .hint(two_leaders_hint(when.stage)),
+            Self::NoLeader { when, length, ttl, limit, has_only_timeouts } => summary("no leader")
+                .reason(format!(
+                    "no copy that could reach etcd led for {}, starting {when} (TTL {ttl:?} plus --max-gap {limit:?})",
+                    seconds(*length)
+                ))
+                .hint(no_leader_hint(*has_only_timeouts)),
+            Self::NotRejoined { copy, when, length, reason } => summary("did not rejoin")
+                .reason(format!("{copy} was not ready for {}, starting {when}: {reason}", seconds(*length)))
+                .hint("a former leader must become a standby; if that only takes longer, increase --ready-within"),
+            Self::NeedlessTakeover { copy, after } => summary("needless takeover")
+                .reason(format!("{copy} took over {} after the first blip", seconds(*after)))
+                .hint("renew the lease as soon as the connection is back, and give it up only when it has expired"),
+            Self::NotAffected(copy) => summary("the failure did not affect the service")
+                .reason(format!("{copy} did not use etcd during the failure"))
+                .hint("if it never does in this role, omit this round from --kinds"),
+            Self::Unsteady => summary("no steady leader")
+                .reason("the leader changed just before a step of the round")
+                .hint("repeat the round with --kinds"),
+        }
+    }
+}
+
+fn two_leaders_hint(stage: Stage) -> &'static str {
+    match stage {
+        Stage::Failure => "time the lease locally, and stop leading before it can expire, even if etcd does not answer",
+        Stage::Resume => "stop leading when the lease has expired, or when a renewal reports that it is gone",
+        Stage::Heal | Stage::Kill => "lead only after a campaign has succeeded, and only while its lease is alive",
+        Stage::Restart => {
+            "after waiting for the lock, check that the own key still exists; if --leads reads a file, remove that \
+             file in the start script"
+        }
+    }
+}
+
+fn no_leader_hint(has_only_timeouts: bool) -> &'static str {
+    if has_only_timeouts {
+        return "every run of --leads timed out; it must answer within 3s";
+    }
+    "keep campaigning after an error, with a new lease if the old one has expired; if the takeover is only slow, \
+     increase --max-gap"
+}
+
+impl fmt::Display for PairMoment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let step = match self.stage {
+            Stage::Failure => "the start of the failure",
+            Stage::Heal => "the heal",
+            Stage::Resume => "the end of the freeze",
+            Stage::Kill => "the kill of the leader",
+            Stage::Restart => "the restart of the killed copy",
+        };
+        if self.after.is_zero() { write!(f, "at {step}") } else { write!(f, "{} after {step}", seconds(self.after)) }
+    }
+}

@@ -9,6 +9,7 @@ mod drill;
 mod edges;
 mod etcd_image;
 mod etcd_jobs;
+mod etcd_leads;
 mod growth;
 mod held;
 mod inside;
@@ -57,12 +58,14 @@ const PREVIOUS_RELEASE: &str = "PLAYDEAD_BENCH_PREVIOUS";
 const IN_PROCESS: &str = "inside";
 /// 0.5.0 refuses `--etcd` with `--jobs`.
 const ETCD_JOBS: &str = "etcd";
+/// 0.6.0 has no `--leads`.
+const LEADS: &str = "leads";
 /// This part needs Docker, so it runs only by name. 0.6.0 cannot drill an image.
 const IMAGE: &str = "image";
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
-const PARTS: [(&str, Part); 17] = [
+const PARTS: [(&str, Part); 18] = [
     ("connections", connections::rows),
     ("one fault", one::rows),
     ("session", session::rows),
@@ -79,6 +82,7 @@ const PARTS: [(&str, Part); 17] = [
     ("start", start::rows),
     ("drill", drill::rows),
     (ETCD_JOBS, etcd_jobs::rows),
+    (LEADS, etcd_leads::rows),
     (IMAGE, etcd_image::rows),
 ];
 
@@ -100,7 +104,7 @@ fn main() -> Result<()> {
         if (named.is_empty() && name != IMAGE) || named.iter().any(|word| name.contains(word.as_str())) {
             eprintln!("bench: {name}");
             let mut measured = part(extent).with_context(|| format!("in the part {name:?}"))?;
-            if ![IN_PROCESS, ETCD_JOBS, IMAGE].contains(&name) {
+            if ![IN_PROCESS, ETCD_JOBS, LEADS, IMAGE].contains(&name) {
                 let earlier = process::with_playdead(previous, || part(extent));
                 report::add_previous(
                     &mut measured,

@@ -35,7 +35,7 @@ impl Journal {
     }
 
     /// Locks the recording, and extends it to now.
-    pub(super) fn read(&self) -> MutexGuard<'_, PairRecording> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, PairRecording> {
         let mut recording = lock(&self.recording);
         recording.end = self.now();
         recording
@@ -58,7 +58,7 @@ impl Journal {
                 return;
             }
 
-            let mut recording = self.read();
+            let mut recording = self.lock();
             // Before the failure, a pause only delays the round.
             if recording.end > recording.fault.start {
                 recording.longest_pause = recording.longest_pause.max(last_poll.elapsed());
@@ -71,7 +71,7 @@ impl Journal {
         if let Some(run) = check.take_ended_run()? {
             self.add_run(copy, run);
         }
-        let is_absent = self.read().copies[copy].is_absent();
+        let is_absent = self.lock().copies[copy].is_absent();
         if is_absent { Ok(()) } else { check.start_if_due() }
     }
 
@@ -82,7 +82,7 @@ impl Journal {
             Some(_) => Answer::No,
         };
         let span = Span { start: self.time_of(run.start), end: self.time_of(run.end) };
-        self.read().copies[copy].checks.push(Check { span, answer });
+        self.lock().copies[copy].checks.push(Check { span, answer });
         lock(&self.last_failures)[copy] = run.failure;
     }
 }

@@ -95,7 +95,7 @@ pub(super) fn run(failure: PairFailure, context: &RoundContext) -> Result<RoundR
         round.run_steps(failure)
     });
 
-    let recording = journal.read().clone();
+    let recording = journal.lock().clone();
     let output = round.record(&recording);
     result?;
     context.save_recording(failure.name(), &recording)?;

@@ -35,7 +35,7 @@ impl PairRound<'_> {
         self.watch_for(BASELINE)?;
         let leader = self.await_first_pair()?;
 
-        let mut recording = self.journal.read();
+        let mut recording = self.journal.lock();
         recording.ttl = ttl;
         recording.leader = leader;
         drop(recording);
@@ -73,7 +73,7 @@ impl PairRound<'_> {
         let deadline = self.journal.now() + timeout;
         loop {
             self.poll()?;
-            let leads = self.journal.read().copies[FIRST].leads_at(self.journal.now());
+            let leads = self.journal.lock().copies[FIRST].leads_at(self.journal.now());
             if leads && self.copies[FIRST].has_connected() {
                 return Ok(());
             }
@@ -116,7 +116,7 @@ impl PairRound<'_> {
     }
 
     fn require_sound_start(&self) -> Result<()> {
-        ensure!(self.journal.read().overlaps().is_empty(), both_lead());
+        ensure!(self.journal.lock().overlaps().is_empty(), both_lead());
         match self.describe_exits(FIRST).or_else(|| self.describe_exits(SECOND)) {
             Some(exits) => bail!(exits),
             None => Ok(()),
@@ -125,7 +125,7 @@ impl PairRound<'_> {
 
     /// `None` unless the copy keeps exiting.
     fn describe_exits(&self, copy: usize) -> Option<String> {
-        let recording = self.journal.read();
+        let recording = self.journal.lock();
         let exits = &recording.copies[copy].exits;
         let first = exits.first().filter(|_| exits.len() >= MAX_EXITS)?;
         Some(format!("{} does not stay up without a fault: it {first}", self.name(copy)))

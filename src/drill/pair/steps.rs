@@ -13,7 +13,7 @@ use crate::cleanup::verb::Verb;
 use crate::cluster::{Snapshot, poll_health};
 use crate::drill::context::RoundContext;
 use crate::drill::etcd::History;
-use crate::drill::judge::pair::{Kill, Span, other};
+use crate::drill::judge::pair::other;
 use crate::drill::spec::PairFailure;
 use crate::fault::{FaultRequest, FlapSchedule, Kind, Lifetime, OpenConnections, PeerSpec};
 use crate::inject::{Sockets, Verdict, apply_flap};
@@ -38,8 +38,8 @@ const BLIPS: FlapSchedule = FlapSchedule {
 
 impl PairRound<'_> {
     pub(super) fn run_steps(&mut self, failure: PairFailure) -> Result<()> {
-        let leader = self.journal.read().leader;
-        let ttl = self.journal.read().ttl;
+        let leader = self.journal.lock().leader;
+        let ttl = self.journal.lock().ttl;
         match failure {
             PairFailure::LeaderCutOff => self.cut_off_leader(leader)?,
             PairFailure::LeaderFrozen => self.freeze(leader)?,
@@ -57,7 +57,7 @@ impl PairRound<'_> {
             self.watch_for(ttl + WATCH_BEYOND_TTL)?;
             self.replace_leader()?
         };
-        self.journal.read().is_complete = is_complete;
+        self.journal.lock().is_complete = is_complete;
         self.await_cluster(Snapshot::is_healthy)
     }
 
@@ -72,8 +72,8 @@ impl PairRound<'_> {
 
     fn freeze(&mut self, leader: usize) -> Result<()> {
         let start = self.journal.now();
-        self.journal.read().fault.start = start;
-        self.journal.read().copies[leader].begin_absence(start, true);
+        self.journal.lock().fault.start = start;
+        self.journal.lock().copies[leader].begin_absence(start, true);
         self.copies[leader].set_frozen(true)?;
         self.record_action(leader, Verb::Pause.name());
         self.phase(&format!("{} is frozen", self.name(leader)));
@@ -82,8 +82,8 @@ impl PairRound<'_> {
         self.copies[leader].set_frozen(false)?;
         self.record_action(leader, Verb::Resume.name());
         let end = self.journal.now();
-        self.journal.read().fault.end = end;
-        self.journal.read().copies[leader].end_absence(end);
+        self.journal.lock().fault.end = end;
+        self.journal.lock().copies[leader].end_absence(end);
         Ok(())
     }
 
@@ -113,7 +113,7 @@ impl PairRound<'_> {
 
     fn inject(&mut self, copy: usize, request: FaultRequest, flap: Option<FlapSchedule>) -> Result<()> {
         let RoundContext { setup, faults, step, .. } = self.context;
-        let title = self.journal.read().failure.name();
+        let title = self.journal.lock().failure.name();
         let selectors = vec![TargetSelector::Node(self.name(copy))];
         let injection = Injection { subject: Subject::Fault { request, selectors, seed: 0 }, flap };
 
@@ -121,17 +121,17 @@ impl PairRound<'_> {
             let prepared = setup.prepare_injection(&injection, false, &mut Sockets::default())?;
             faults.commit(step, title, prepared)
         })?;
-        self.journal.read().fault.start = self.journal.time_of(committed);
+        self.journal.lock().fault.start = self.journal.time_of(committed);
         self.phase(&format!("fault active on {}", self.name(copy)));
         Ok(())
     }
 
     fn heal(&mut self) -> Result<()> {
         let faults = self.context.faults;
-        self.journal.read().fault.end = self.journal.now();
+        self.journal.lock().fault.end = self.journal.now();
         self.while_polling(|| faults.heal(|_| true))?;
 
-        let mut recording = self.journal.read();
+        let mut recording = self.journal.lock();
         for evidence in faults.healed_evidence() {
             match evidence.verdict() {
                 Verdict::Tested => {}
@@ -147,14 +147,14 @@ impl PairRound<'_> {
             let history = History::of(self.etcd)?;
             self.while_polling(|| history.flush_logins())?;
         }
-        self.journal.read().fault.start = self.journal.now();
+        self.journal.lock().fault.start = self.journal.now();
         self.apply_to_members(Verb::Kill)?;
         self.phase("etcd is down");
         self.watch_for(time)?;
 
         self.apply_to_members(Verb::Start)?;
         self.await_cluster(|snapshot| snapshot.leader().is_some())?;
-        self.journal.read().fault.end = self.journal.now();
+        self.journal.lock().fault.end = self.journal.now();
         Ok(())
     }
 
@@ -171,7 +171,7 @@ impl PairRound<'_> {
         let timeout = self.context.setup.drill.limits.timeout;
         let snapshot = self.while_polling(|| poll_health(timeout, || etcd.check_health(), is_wanted))?;
         if !is_wanted(&snapshot) {
-            self.journal.read().unhealthy_cluster = Some(snapshot.summary());
+            self.journal.lock().unhealthy_cluster = Some(snapshot.summary());
         }
         Ok(())
     }
@@ -179,9 +179,9 @@ impl PairRound<'_> {
     /// Kills the leader, and starts it again after the takeover. Returns false if a step could not run.
     fn replace_leader(&mut self) -> Result<bool> {
         let Some(leader) = self.await_ready_pair()? else { return Ok(false) };
-        let mut kill = Kill { copy: leader, span: Span::starting_at(self.journal.now()) };
-        self.journal.read().kill = Some(kill);
-        self.journal.read().copies[leader].begin_absence(kill.span.start, false);
+        let now = self.journal.now();
+        self.journal.lock().kill.start = now;
+        self.journal.lock().copies[leader].begin_absence(now, false);
         self.copies[leader].kill()?;
         self.record_action(leader, Verb::Kill.name());
         self.phase(&format!("killed the leader {}; waiting for the takeover", self.name(leader)));
@@ -190,8 +190,7 @@ impl PairRound<'_> {
         }
 
         self.phase(&format!("starting {} again", self.name(leader)));
-        kill.span.end = self.journal.now();
-        self.journal.read().kill = Some(kill);
+        self.journal.lock().kill.end = self.journal.now();
         self.start_copy(leader)?;
         let has_rejoined = self.await_ready_pair()?.is_some();
         self.watch_for(WATCH_AFTER_REJOIN)?;
@@ -202,7 +201,7 @@ impl PairRound<'_> {
     fn await_ready_pair(&mut self) -> Result<Option<usize>> {
         match self.await_pair(|_| Ok(()))? {
             PairState::Ready { leader } => return Ok(Some(leader)),
-            PairState::NotReady(not_ready) => self.journal.read().not_ready = Some(not_ready),
+            PairState::NotReady(not_ready) => self.journal.lock().not_ready = Some(not_ready),
             PairState::TwoLeaders | PairState::NoLeader => {}
         }
         Ok(None)

@@ -37,13 +37,13 @@ impl PairRound<'_> {
     fn supervise(&mut self, copy: usize) -> Result<()> {
         let now = self.journal.now();
         if let Some(exit) = self.copies[copy].take_exit()? {
-            let recorded = &mut self.journal.read().copies[copy];
+            let recorded = &mut self.journal.lock().copies[copy];
             recorded.begin_absence(now, false);
             recorded.exits.push(exit);
             self.restarts[copy] = Some(Instant::now() + RESTART_PAUSE);
         }
 
-        let is_frozen = self.journal.read().copies[copy].is_frozen();
+        let is_frozen = self.journal.lock().copies[copy].is_frozen();
         if !is_frozen && self.restarts[copy].is_some_and(|time| Instant::now() >= time) {
             self.start_copy(copy)?;
         }
@@ -53,7 +53,7 @@ impl PairRound<'_> {
     pub(super) fn start_copy(&mut self, copy: usize) -> Result<()> {
         self.restarts[copy] = None;
         self.copies[copy].start()?;
-        self.journal.read().copies[copy].end_absence(self.journal.now());
+        self.journal.lock().copies[copy].end_absence(self.journal.now());
         self.record_action(copy, "start");
         Ok(())
     }
@@ -76,7 +76,7 @@ impl PairRound<'_> {
     pub(super) fn watch_for(&mut self, time: Duration) -> Result<()> {
         let start = self.journal.now();
         let is_checked = |copy: &CopyRecording| copy.is_absent() || copy.count_checks_since(start) >= MIN_CHECKS;
-        while self.journal.now() < start + time || !self.journal.read().copies.iter().all(is_checked) {
+        while self.journal.now() < start + time || !self.journal.lock().copies.iter().all(is_checked) {
             self.poll()?;
         }
         Ok(())
@@ -87,7 +87,7 @@ impl PairRound<'_> {
         let start = self.journal.now();
         loop {
             self.poll()?;
-            let recording = self.journal.read();
+            let recording = self.journal.lock();
             if recording.time_to_leader(start).is_some() {
                 return Ok(true);
             }
@@ -115,7 +115,7 @@ impl PairRound<'_> {
 
     /// `None` while the wait that began at `start` must go on.
     fn pair_state(&mut self, start: Duration) -> Option<PairState> {
-        let recording = self.journal.read();
+        let recording = self.journal.lock();
         let waited = Span { start, end: recording.end };
         let is_late = waited.length() > self.options.ready_within;
 

@@ -8,10 +8,11 @@ use crate::record::RoundResult::{self, Failed, Passed, Untested};
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum PairOutcome {
-    /// With the time of the round's first required takeover. `leader-blips` has none.
-    OneLeader {
-        takeover: Option<Duration>,
-    },
+    /// Counted from the cut or the freeze.
+    TookOver(Duration),
+    /// For a failure that itself needs no takeover.
+    TookOverAfterKill(Duration),
+    KeptLeader,
     /// `length` is the sum of all overlaps.
     TwoLeaders {
         when: PairMoment,
@@ -61,7 +62,7 @@ pub(crate) enum Stage {
 impl PairOutcome {
     pub(super) fn result_and_code(&self) -> (RoundResult, &'static str) {
         match self {
-            Self::OneLeader { .. } => (Passed, "ok"),
+            Self::TookOver(_) | Self::TookOverAfterKill(_) | Self::KeptLeader => (Passed, "ok"),
             Self::TwoLeaders { .. } => (Failed, "two-leaders"),
             Self::NoLeader { .. } => (Failed, "no-leader"),
             Self::NotRejoined { .. } => (Failed, "not-rejoined"),
@@ -73,8 +74,9 @@ impl PairOutcome {
 
     pub(super) fn wording(&self) -> Wording {
         match self {
-            Self::OneLeader { takeover: Some(time) } => summary(format!("takeover after {}", seconds(*time))),
-            Self::OneLeader { takeover: None } => summary("no takeover"),
+            Self::TookOver(time) => summary(format!("takeover after {}", seconds(*time))),
+            Self::TookOverAfterKill(time) => summary(format!("takeover {} after the kill", seconds(*time))),
+            Self::KeptLeader => summary("kept its leader"),
             Self::TwoLeaders { when, length } => summary("two leaders")
                 .reason(format!("both copies led for {}, starting {when}", seconds(*length)))
                 .hint(two_leaders_hint(when.stage)),

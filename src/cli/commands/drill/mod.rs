@@ -6,6 +6,8 @@ mod etcd;
 mod etcd_progress;
 mod etcd_report;
 mod options;
+#[cfg(test)]
+mod pair_replay_tests;
 mod pair_report;
 #[cfg(test)]
 mod replay_tests;

@@ -6,7 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use expect_test::expect_file;
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::etcd_report::EtcdSummary;
@@ -14,9 +15,9 @@ use crate::drill::{EtcdOptions, Gate, Plan, Recording};
 use crate::linux::process::tool::Tool;
 use crate::record::{RoundReport, RoundResult, RunResult};
 
-const DRILLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/etcd/drills");
+pub(super) const DRILLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/etcd/drills");
 
-fn load(drill: &str, edit: impl Fn(&mut Value)) -> Vec<(String, Recording)> {
+pub(super) fn load<T: Serialize + DeserializeOwned>(drill: &str, edit: impl Fn(&mut Value)) -> Vec<(String, T)> {
     let path = format!("{DRILLS}/{drill}.json.gz");
     let output = Tool::new(Command::new("gzip").args(["-dc", &path]), Duration::from_secs(60)).run().unwrap();
     assert!(output.status.success(), "{output:?}");
@@ -25,7 +26,7 @@ fn load(drill: &str, edit: impl Fn(&mut Value)) -> Vec<(String, Recording)> {
     for saved in serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>() {
         let mut saved = saved.unwrap();
         edit(&mut saved[1]);
-        let stale = format!("{drill} does not have the fields of `Recording`; run scripts/record-drills");
+        let stale = format!("{drill} does not have the fields of a recording; run scripts/record-drills");
         let recording = Deserialize::deserialize(&saved).expect(&stale);
         // serde ignores an unknown field, and accepts a missing `Option`.
         assert!(serde_json::to_value(&recording).unwrap() == saved, "{stale}");
@@ -43,7 +44,7 @@ fn assert_hint(reports: &[RoundReport], round: &str, text: &str) {
 /// `problems` has `ROUND:CODE` for each row that does not pass. `rounds` is the number of the drill's rounds, because
 /// one that ended before its fault has no recording, and would seem to have passed.
 fn replay(drill: &str, rounds: usize, problems: &str) -> Vec<RoundReport> {
-    let recordings = load(drill, |_| ());
+    let recordings = load::<Recording>(drill, |_| ());
     // Only the drills of all 15 default rounds were recorded without `--kinds`.
     let gate = Gate { has_kinds: rounds != 15, ..Gate::default() };
     let mut plans = Vec::new();
@@ -175,7 +176,7 @@ fn a_request_that_needs_no_etcd_passes_only_a_sound_service() {
 #[test]
 fn strict_fails_the_default_rounds_that_a_better_request_would_test() {
     let gate = Gate { is_strict: true, ..Gate::default() };
-    let mut recordings = load("cached-defaults", |_| ());
+    let mut recordings = load::<Recording>("cached-defaults", |_| ());
     recordings.retain(|(_, recording)| gate.apply(recording.judge()).fails_drill());
     let names: Vec<_> = recordings.iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["long-outage", "start-alone"]);
@@ -185,7 +186,7 @@ fn strict_fails_the_default_rounds_that_a_better_request_would_test() {
 fn traefik_passes_under_strict_only_with_all_four_failures_accepted() {
     let known = ["hung-process", "dead-host", "no-quorum", "election"];
     let mut reports = Vec::new();
-    for (name, recording) in load("traefik", |_| ()) {
+    for (name, recording) in load::<Recording>("traefik", |_| ()) {
         reports.push(RoundReport { kind: name.leak(), ..recording.judge() });
     }
     for left_out in known.map(Some).into_iter().chain([None]) {
@@ -226,7 +227,7 @@ fn a_quiet_watch_must_be_replaced_also_with_the_counts_of_etcd_3_6() {
         ("ReplacesQuietWatch", "started", "ok"),
         ("grpc-watches", "closed", "ok"),
     ] {
-        let (_, recording) = load(drill, |recording| count_stream_ends(recording, ends)).remove(0);
+        let (_, recording) = load::<Recording>(drill, |recording| count_stream_ends(recording, ends)).remove(0);
         assert_eq!(recording.judge().etcd.unwrap().outcome.code(), code, "{drill}");
     }
 }

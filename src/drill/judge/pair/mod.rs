@@ -13,7 +13,7 @@ use std::time::Duration;
 
 pub(crate) use self::recording::PairRecording;
 use self::recording::RESUME_GRACE;
-pub(in crate::drill) use self::recording::{Answer, Check, CopyRecording, Kill, NEVER, NotReady, Span, other};
+pub(in crate::drill) use self::recording::{Answer, Check, CopyRecording, NotReady, Span, other};
 use crate::drill::spec::PairFailure;
 use crate::record::outcome::{Note, Outcome, PairMoment, PairOutcome, Stage};
 use crate::record::{CopyReport, EtcdRound, PairRound, RoundReport};
@@ -118,25 +118,27 @@ impl PairRecording {
     }
 
     fn pass(&self) -> PairOutcome {
-        let takeover = match self.failure {
-            PairFailure::LeaderCutOff | PairFailure::LeaderFrozen => self.takeover(),
-            PairFailure::StandbyCutOff | PairFailure::BothAlone => self.takeover_after_kill(),
-            PairFailure::LeaderBlips => None,
-        };
-        PairOutcome::OneLeader { takeover }
+        match self.failure {
+            PairFailure::LeaderCutOff | PairFailure::LeaderFrozen => {
+                self.takeover().map_or(PairOutcome::Unsteady, PairOutcome::TookOver)
+            }
+            PairFailure::StandbyCutOff | PairFailure::BothAlone => {
+                self.takeover_after_kill().map_or(PairOutcome::Unsteady, PairOutcome::TookOverAfterKill)
+            }
+            PairFailure::LeaderBlips => PairOutcome::KeptLeader,
+        }
     }
 
     /// From the start of the failure to the first yes of the standby, unless that follows the kill.
     fn takeover(&self) -> Option<Duration> {
         let standby = &self.copies[other(self.leader)];
-        let end = self.kill.map_or(NEVER, |kill| kill.span.start);
-        let mut checks = standby.checks.iter().filter(|check| (self.fault.start..end).contains(&check.span.end));
+        let before_kill = self.fault.start..self.kill.start;
+        let mut checks = standby.checks.iter().filter(|check| before_kill.contains(&check.span.end));
         checks.find(|check| standby.says_yes(check))?.span.end.checked_sub(self.fault.start)
     }
 
     fn takeover_after_kill(&self) -> Option<Duration> {
-        let kill = self.kill?.span;
-        self.time_to_leader(kill.start).filter(|time| *time <= kill.length())
+        self.time_to_leader(self.kill.start).filter(|time| *time <= self.kill.length())
     }
 
     fn longest_gap(&self) -> Option<Span> {
@@ -170,28 +172,22 @@ impl PairRecording {
         self.failure == PairFailure::LeaderCutOff && ends_with_timeout && !has_said_no && !has_exited
     }
 
+    /// Advises fencing for a resumed leader that has stepped down, but not at once.
     fn notes(&self) -> Vec<Note> {
-        if self.failure != PairFailure::LeaderFrozen {
+        if self.failure != PairFailure::LeaderFrozen || self.takeover().is_none() || !self.overlaps().is_empty() {
             return Vec::new();
         }
         let leader = &self.copies[self.leader];
         let grace = Span { start: self.fault.end, end: self.fault.end.saturating_add(RESUME_GRACE) };
         let last_yes = leader.checks.iter().rfind(|check| check.answer == Answer::Yes && grace.overlaps(check.span));
-        match last_yes {
-            // A leader that nobody has replaced is right to go on.
-            Some(check) if self.takeover().is_some() => {
-                let length = check.span.end.min(grace.end).saturating_sub(grace.start);
-                vec![Note::LedAfterResume { copy: leader.name.clone(), length }]
-            }
-            _ => Vec::new(),
-        }
+        let Some(last_yes) = last_yes else { return Vec::new() };
+        vec![Note::LedAfterResume { copy: leader.name.clone(), length: last_yes.span.end.saturating_sub(grace.start) }]
     }
 
     /// Relates a time to the last step before it.
     fn moment(&self, time: Duration) -> PairMoment {
-        let kill = self.kill.map(|kill| kill.span).unwrap_or_default();
         let ending = if self.failure == PairFailure::LeaderFrozen { Stage::Resume } else { Stage::Heal };
-        let steps = [(Stage::Restart, kill.end), (Stage::Kill, kill.start), (ending, self.fault.end)];
+        let steps = [(Stage::Restart, self.kill.end), (Stage::Kill, self.kill.start), (ending, self.fault.end)];
         let (stage, start) =
             steps.into_iter().find(|(_, start)| *start <= time).unwrap_or((Stage::Failure, self.fault.start));
         PairMoment { stage, after: time.saturating_sub(start) }

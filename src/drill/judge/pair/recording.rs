@@ -14,7 +14,7 @@ pub(super) const RESUME_GRACE: Duration = Duration::from_secs(5);
 /// A marker file outlives a kill, so a start script gets this long to remove it.
 const START_GRACE: Duration = Duration::from_secs(1);
 /// The time of something that has not happened yet.
-pub(in crate::drill) const NEVER: Duration = Duration::MAX;
+const NEVER: Duration = Duration::MAX;
 
 /// Times count from the start of the round. A copy is identified by its index in `copies`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -32,7 +32,8 @@ pub(crate) struct PairRecording {
     pub(in crate::drill) has_missed: bool,
     /// Why the rules may not have lasted.
     pub(in crate::drill) fault_problems: Vec<String>,
-    pub(in crate::drill) kill: Option<Kill>,
+    /// From the kill of the leader, with which most rounds end, until drill has started that copy again.
+    pub(in crate::drill) kill: Span,
     pub(in crate::drill) not_ready: Option<NotReady>,
     /// The state of the cluster, if it was unhealthy at the end.
     pub(in crate::drill) unhealthy_cluster: Option<String>,
@@ -70,14 +71,6 @@ pub(in crate::drill) enum Answer {
 pub(in crate::drill) struct Absence {
     pub(in crate::drill) span: Span,
     pub(in crate::drill) is_freeze: bool,
-}
-
-/// The kill of the leader, with which most rounds end.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(in crate::drill) struct Kill {
-    pub(in crate::drill) copy: usize,
-    /// Until drill has started the copy again.
-    pub(in crate::drill) span: Span,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -258,8 +251,7 @@ impl PairRecording {
     pub(in crate::drill) fn gaps(&self) -> Vec<Span> {
         let first = if self.failure == PairFailure::BothAlone { self.fault.end } else { self.fault.start };
         let mut bounds = self.times_with_leader();
-        bounds.extend(self.kill.map(|kill| kill.span.start));
-        bounds.extend([first, self.end]);
+        bounds.extend([first, self.kill.start, self.end]);
         bounds.retain(|time| (first..=self.end).contains(time));
         bounds.sort();
         bounds.windows(2).map(|pair| Span { start: pair[0], end: pair[1] }).collect()

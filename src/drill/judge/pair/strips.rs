@@ -11,8 +11,7 @@ const LEAD: Duration = Duration::from_secs(3);
 impl PairRecording {
     /// One character for each second, and `|` for the start and the end of the failure and for the kill.
     pub(super) fn strips(&self) -> [String; 2] {
-        let mut bounds = vec![self.fault.start.saturating_sub(LEAD), self.fault.start, self.fault.end];
-        bounds.extend(self.kill.map(|kill| kill.span.start));
+        let mut bounds = vec![self.fault.start.saturating_sub(LEAD), self.fault.start, self.fault.end, self.kill.start];
         bounds.retain(|time| *time <= self.end);
         bounds.push(self.end);
 

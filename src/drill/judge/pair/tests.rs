@@ -1,1 +1,183 @@
+//! Each case draws a round, with one character per second. `cli/commands/drill/pair_replay_tests.rs` has real rounds.
 
+use std::time::Duration;
+
+use super::recording::{Answer, Check, CopyRecording, NotReady, PairRecording, Span};
+use crate::drill::spec::PairFailure::{self, BothAlone, LeaderBlips, LeaderCutOff, LeaderFrozen, StandbyCutOff};
+use crate::record::PairRound;
+
+/// The first checks of a copy do not count, so the drawings begin here.
+const START: u64 = 10;
+
+fn ms(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+fn check(start: u64, end: u64, answer: Answer) -> Check {
+    Check { span: Span { start: ms(start), end: ms(end) }, answer }
+}
+
+/// Takes the strips of a report, with `*` for a frozen second. The TTL is 3 s, and the limit 2 s.
+fn round(failure: PairFailure, strips: [&str; 2]) -> PairRecording {
+    let mut bounds = Vec::new();
+    let mut end = Duration::from_secs(START);
+    for part in strips[0].split('|') {
+        end += Duration::from_secs(part.len() as u64);
+        bounds.push(end);
+    }
+
+    let copies = [("copy1", strips[0]), ("copy2", strips[1])].map(|(name, strip)| draw_copy(name, strip));
+    let kill = copies.iter().flat_map(|copy| &copy.absences).find(|absence| absence.span.start == bounds[2]);
+    PairRecording {
+        failure,
+        ttl: ms(3000),
+        limit: ms(2000),
+        fault: Span { start: bounds[0], end: bounds[1] },
+        kill: kill.map(|absence| absence.span).unwrap_or_default(),
+        copies,
+        is_complete: true,
+        end,
+        ..PairRecording::default()
+    }
+}
+
+/// Both copies are checked at the same moments, which is the worst case for finding an overlap.
+fn draw_copy(name: &str, strip: &str) -> CopyRecording {
+    let mut copy = CopyRecording::new(name.into());
+    copy.end_absence(Duration::ZERO);
+    for (second, symbol) in (START..).zip(strip.replace('|', "").chars()) {
+        let start = second * 1000;
+        let answer = match symbol {
+            'L' => Answer::Yes,
+            '.' => Answer::No,
+            '?' => Answer::Timeout,
+            _ => {
+                if !copy.is_absent() {
+                    copy.begin_absence(ms(start), symbol == '*');
+                }
+                continue;
+            }
+        };
+        copy.end_absence(ms(start));
+        copy.checks.extend((start..start + 1000).step_by(250).map(|at| check(at + 1, at + 200, answer)));
+    }
+    copy
+}
+
+fn code(round: &PairRecording) -> &'static str {
+    round.outcome().code()
+}
+
+fn details(round: &PairRecording) -> PairRound {
+    round.judge().pair().unwrap().clone()
+}
+
+fn sound() -> PairRecording {
+    round(LeaderCutOff, ["LL|LL....|...|...LLLLL", "..|...LLL|LLL|---....."])
+}
+
+#[test]
+fn each_rule_fails_its_round_and_spares_the_nearest_sound_one() {
+    #[rustfmt::skip]
+    let cases = [
+        ("ok",                LeaderCutOff,  ["LL|LLL...|...|...LLL",        "..|...LLL|LLL|---..."]),
+        ("two-leaders",       LeaderCutOff,  ["LL|LLLL..|...|...LLL",        "..|...LLL|LLL|---..."]),
+        ("two-leaders",       LeaderCutOff,  ["LL|LLL???|L..|...LLL",        "..|...LLL|LLL|---..."]),
+        // A leader without a quorum does not fill the gap.
+        ("ok",                LeaderCutOff,  ["LL|LLLL..|...|...LLL",        "..|....LL|LLL|---..."]),
+        ("no-leader",         LeaderCutOff,  ["LL|LLLLLL|LLL|---...",        "..|......|...|...LLL"]),
+        ("no-leader",         LeaderCutOff,  ["LL|......|......|...LLL",     "..|...LLL|.....L|---..."]),
+        ("no-leader",         LeaderCutOff,  ["LL|......|...|......",        "..|...LLL|LLL|------"]),
+        ("no-leader",         LeaderCutOff,  ["LL|......|...|...L......",    "..|...LLL|LLL|----......"]),
+        ("ok",                LeaderFrozen,  ["LL|******|LLLLL..|...LLL",    "..|...LLL|LLLLLLL|---..."]),
+        ("two-leaders",       LeaderFrozen,  ["LL|******|LLLLLL.|...LLL",    "..|...LLL|LLLLLLL|---..."]),
+        ("no-leader",         LeaderFrozen,  ["LL|******|LLLLLLL|---...",    "..|......|.......|...LLL"]),
+        // A marker file is removed just after the start.
+        ("ok",                StandbyCutOff, ["LL|LLLLLL|LLL|---L...",       "..|......|...|...LLLL"]),
+        ("two-leaders",       StandbyCutOff, ["LL|LLLLLL|LLL|---LL..",       "..|......|...|...LLLL"]),
+        ("two-leaders",       StandbyCutOff, ["LL|LLLLLL|LLL|---...",        "..|....LL|...|...LLL"]),
+        ("no-leader",         StandbyCutOff, ["LL|L.....|..L|---...",        "..|......|...|...LLL"]),
+        // Only the time after the return of the quorum counts.
+        ("ok",                BothAlone,     ["LL|L..........|....L|---...", "..|...........|.....|...LLL"]),
+        ("no-leader",         BothAlone,     ["LL|LLLLLLLLLLL|.....L|---..", "..|...........|......|...LL"]),
+        ("two-leaders",       BothAlone,     ["LL|L....L.....|....L|---...", "..|.....L.....|.....|...LLL"]),
+        ("ok",                LeaderBlips,   ["LL|LL..LL|LLL",               "..|......|..."]),
+        ("needless-takeover", LeaderBlips,   ["LL|LLL...|...",               "..|....LL|LLL"]),
+        ("needless-takeover", LeaderBlips,   ["LL|LLLLLL|...",               "..|......|..L"]),
+        ("no-leader",         LeaderBlips,   ["LL|LLL...|...",               "..|......|..."]),
+        ("unsteady",          LeaderCutOff,  ["L.|......|...|...LLL",        ".L|LLLLLL|LLL|---..."]),
+    ];
+    for (expected, failure, strips) in cases {
+        assert_eq!(code(&round(failure, strips)), expected, "{failure:?} {strips:#?}");
+    }
+}
+
+#[test]
+fn two_leaders_need_a_whole_check_inside_an_unbroken_run() {
+    use Answer::{No, Timeout, Yes};
+    for (outer, inner, is_overlap) in [
+        (vec![check(0, 100, Yes), check(250, 350, Yes)], check(120, 220, Yes), true),
+        // The hand-over can lie anywhere inside the checks.
+        (vec![check(0, 100, Yes), check(250, 350, Yes)], check(120, 260, Yes), false),
+        (vec![check(0, 100, Yes), check(250, 350, No)], check(120, 220, Yes), false),
+        (vec![check(0, 100, Yes), check(250, 3250, Timeout), check(3300, 3400, Yes)], check(500, 600, Yes), false),
+        // Slow checks follow each other without a pause.
+        (vec![check(0, 900, Yes), check(900, 1800, Yes), check(1800, 2700, Yes)], check(900, 1800, Yes), true),
+    ] {
+        for (first, second) in [(outer.clone(), vec![inner]), (vec![inner], outer.clone())] {
+            let copies = [first, second].map(|checks| CopyRecording { checks, ..CopyRecording::default() });
+            let recording = PairRecording { copies, ..PairRecording::default() };
+            assert_eq!(!recording.overlaps().is_empty(), is_overlap, "{outer:?} {inner:?}");
+        }
+    }
+}
+
+#[test]
+fn a_round_without_evidence_does_not_pass() {
+    let not_ready = NotReady { copy: 0, waited: Span { start: ms(0), end: ms(1) }, reason: String::new() };
+    for (expected, is_excusable, recording) in [
+        ("ok", false, PairRecording { longest_pause: ms(2000), ..sound() }),
+        ("paused", false, PairRecording { longest_pause: ms(4000), ..sound() }),
+        ("not-affected", false, PairRecording { has_missed: true, ..sound() }),
+        ("inconclusive", false, PairRecording { fault_problems: vec!["removed".into()], ..sound() }),
+        ("etcd-unhealthy", false, PairRecording { unhealthy_cluster: Some(String::new()), ..sound() }),
+        ("unsteady", false, PairRecording { is_complete: false, ..sound() }),
+        ("not-rejoined", true, PairRecording { not_ready: Some(not_ready), is_complete: false, ..sound() }),
+    ] {
+        assert_eq!((code(&recording), recording.judge().is_due_to_client), (expected, is_excusable));
+    }
+}
+
+#[test]
+fn a_pause_of_drill_excuses_a_gap_but_not_two_leaders() {
+    for (expected, first) in [("paused", "LL|......|...|......"), ("two-leaders", "LL|LLLLLL|...|...LLL")] {
+        let recording = round(LeaderCutOff, [first, "..|...LLL|LLL|------"]);
+        assert_eq!(code(&PairRecording { longest_pause: ms(4000), ..recording }), expected);
+    }
+}
+
+#[test]
+fn a_cut_off_leader_that_stops_answering_passes_with_a_remark() {
+    for (under_fault, is_unseen) in [("??????", true), ("L.L???", true), ("L.????", false), ("L--???", false)] {
+        let recording = round(LeaderCutOff, [&format!("LL|{under_fault}|...|...LLL"), "..|...LLL|LLL|---..."]);
+        assert_eq!((code(&recording), details(&recording).is_step_down_unseen), ("ok", is_unseen), "{under_fault}");
+    }
+}
+
+#[test]
+fn a_yes_just_after_the_freeze_advises_fencing() {
+    for (after_resume, notes) in [("L......", 1), (".......", 0)] {
+        let recording = round(LeaderFrozen, [&format!("LL|******|{after_resume}|...LLL"), "..|...LLL|LLLLLLL|---..."]);
+        assert_eq!((code(&recording), recording.notes().len()), ("ok", notes));
+    }
+}
+
+#[test]
+fn the_report_has_the_strips_and_the_times() {
+    let strips = ["LL|LLLLL.|...|..LLLL", "..|...LLL|LLL|---..."];
+    let pair = details(&round(LeaderCutOff, strips));
+    assert_eq!([&pair.copies[0].each_second, &pair.copies[1].each_second], strips);
+
+    let times = [Some(pair.both_led_ms), Some(pair.neither_led_ms), pair.takeover_ms, pair.takeover_after_kill_ms];
+    assert_eq!(times, [1949.0, 2051.0, 3200.0, 2200.0].map(Some));
+}

@@ -1,0 +1,56 @@
+//! Replays the drills of `--leads` that `scripts/record-drills` has saved, as `replay_tests` does for the others.
+
+use expect_test::expect_file;
+
+use super::etcd_report::EtcdSummary;
+use super::options::DEFAULT_LIMIT;
+use super::replay_tests::{DRILLS, load};
+use crate::drill::{EtcdOptions, Limits, PairFailure, PairRecording};
+
+/// `problems` has `ROUND:CODE` for each round that does not pass.
+fn replay(drill: &str, problems: &str) {
+    let recordings = load::<PairRecording>(&format!("pair-{drill}"), |_| ());
+    let reports: Vec<_> = recordings.iter().map(|(_, recording)| recording.judge()).collect();
+    assert!(
+        reports.iter().map(|report| report.kind).eq(PairFailure::ALL.map(PairFailure::name)),
+        "{drill} lacks a round"
+    );
+
+    let mut found = Vec::new();
+    for report in reports.iter().filter(|report| report.fails_drill()) {
+        assert!(report.is_due_to_client, "--accept would not excuse {} of {drill}", report.kind);
+        found.push(format!("{}:{}", report.kind, report.etcd.as_ref().unwrap().outcome.code()));
+    }
+
+    let summary = EtcdSummary { version: Some("3.5".into()), members: Vec::new(), options: EtcdOptions::default() };
+    let limits = Limits { gap: Some(DEFAULT_LIMIT), ..Limits::default() };
+    let sections = summary.sections(&Vec::from_iter(&reports), limits, None);
+    expect_file![format!("{DRILLS}/pair-{drill}.txt")].assert_eq(&sections.join("\n"));
+    assert_eq!(found.join(" "), problems, "{drill}");
+}
+
+#[test]
+fn sound_pairs_pass_every_round() {
+    for drill in ["agent", "patroni", "vault", "etcdctl-lock-fixed"] {
+        replay(drill, "");
+    }
+}
+
+#[test]
+fn each_round_fails_for_a_defect_of_the_example_agent() {
+    replay("trusts-expired-lock", "leader-cut-off:two-leaders");
+    replay("ignores-expired-lease", "leader-cut-off:two-leaders leader-frozen:two-leaders");
+    replay("waits-with-expired-lease", "standby-cut-off:no-leader");
+    replay("leads-after-outage", "both-alone:two-leaders");
+    replay("postpones-renewal", "leader-blips:needless-takeover");
+    replay(
+        "never-takes-over",
+        "leader-cut-off:no-leader leader-frozen:no-leader standby-cut-off:no-leader both-alone:no-leader",
+    );
+}
+
+#[test]
+fn real_programs_elect_two_leaders() {
+    replay("etcdctl-lock", "leader-cut-off:two-leaders leader-frozen:two-leaders both-alone:two-leaders");
+    replay("node-etcd3", "leader-cut-off:two-leaders both-alone:two-leaders");
+}

@@ -27,6 +27,7 @@ const FILTERS: &str = "Traffic filters";
 
 const EXAMPLES: &str = "Examples:
   playdead drill --etcd --jobs 4 --every 500ms --request ./works.sh -- ./service
+  playdead drill --etcd --jobs 5 --leads ./is-leader.sh -- ./service
   playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client
   playdead drill db1:5432 --request http://localhost:8000/orders --strict -- ./app";
 
@@ -40,7 +41,7 @@ its connections. `playdead explain KIND` describes each of these failures.
 
 --etcd has its own rounds. By default, it runs all except restore in the private lab, and those up to all-restart on \
 your own cluster. long-outage and restore need the private lab. The start rounds need COMMAND, and always run last:";
-const PAIR_KINDS: &str = "--leads has these rounds with two copies. Without --request, they are the only default ones:";
+const PAIR_KINDS: &str = "--leads adds these rounds with two copies. Without --request, only they run by default:";
 
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
@@ -86,6 +87,8 @@ pub(crate) struct DrillArgs {
     /// With --etcd, --request is allowed, but your own cluster is not. Each job has its own private lab, copy of the
     /// service, loopback and `$PLAYDEAD_WORK`. Fixed ports are fine, but fixed paths are not, because one copy could
     /// answer for another. Each copy sees only its job's rounds, so damage that builds up may show only with one job.
+    ///
+    /// With --leads, each job runs two copies, so use fewer jobs for a heavy service.
     #[arg(short, long, value_name = "N", hide_short_help = true)]
     pub(crate) jobs: Option<NonZeroUsize>,
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "KIND", value_delimiter = ',')]
@@ -142,6 +145,8 @@ pub(crate) struct DrillArgs {
     ///
     /// With --etcd, this option sets the limit for gaps, errors, stuck connections and recovery, which is 15s by
     /// default. --notice-within, --recover-within and --stuck-within then change only their own part.
+    ///
+    /// With --leads, two copies may be without a leader for the TTL plus this limit.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) max_gap: Option<Duration>,
     /// How long a connection may be stuck [default: --notice-within under the fault, --recover-within after it].
@@ -199,6 +204,9 @@ pub(crate) struct DrillArgs {
     /// leases.
     ///
     /// Use it for the commands of a start script that need etcd, because start-alone runs that script without etcd.
+    ///
+    /// With --leads, it runs on copy1's host before each round with two copies, and copy2 gets a copy of the files that
+    /// it leaves in `$PLAYDEAD_WORK`.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
     #[arg(conflicts_with = "peers", hide_short_help = true)]
     pub(crate) setup: Option<String>,
@@ -278,6 +286,8 @@ pub(crate) struct DrillArgs {
     /// The default is --down if that is longer. The wait for a recovery is never shorter than --recover-within.
     ///
     /// With --etcd, a round ends as UNTESTED once drill's own pauses in it add up to more than this.
+    ///
+    /// With --leads, this is also how long the first copy may take to become the leader.
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = CLIENT, hide_short_help = true)]
     pub(crate) timeout: Option<Duration>,
     /// Run COMMAND as this user, without capabilities.

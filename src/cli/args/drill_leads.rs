@@ -13,19 +13,56 @@ const DEFAULT_READY_WITHIN: Duration = Duration::from_secs(90);
 // clap waives `requires` if a peer is given, because a peer conflicts with `--etcd`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DrillLeadsArgs {
-    /// Run two copies; this shell command exits with 0 if its copy leads.
+    /// Test two copies with this check, which exits with 0 on the leader.
+    ///
+    /// drill runs two copies of the service in the private lab of --etcd, and tests their leader election in five
+    /// rounds; see --kinds. Each round gets a new cluster and new copies. copy2 starts once copy1 leads, and a copy
+    /// that exits is restarted after 1s. With --request, the rounds with one copy run first.
+    ///
+    /// Each copy has its own host name and loopback, so both can use the same ports, but they share the file system and
+    /// the process list. The service, --leads and --ready run on the copy's host. Besides `ETCD_ENDPOINTS`, they get
+    /// the copy's name in `$PLAYDEAD_COPY` (copy1 or copy2), and the address at which the other copy reaches it in
+    /// `$PLAYDEAD_ADDRESS`. `$PLAYDEAD_WORK` is the copy's own directory, which survives its restarts.
+    /// `$PLAYDEAD_SHARED` is a directory for both.
+    ///
+    /// The check is a shell command that runs for each copy every 0.25s, with a timeout of 3s. It should try the
+    /// leader's work, such as a write, or ask this copy. Keep it quick, because two leaders can go unnoticed for about
+    /// a second, or three runs of a slow check. If it reads a marker file, remove that file in the first line of the
+    /// start script, because it outlives a kill.
+    ///
+    /// Do not ask etcd who leads. etcd never names two leaders, so every service would pass. drill exits with 1 if the
+    /// check connects to etcd, but cannot detect that inside a container. It also cannot detect a check that reads the
+    /// leader's name from a shared file or database.
+    ///
+    /// A round fails if both copies lead, if no copy that can reach a quorum leads for the TTL plus 15s (--max-gap), if
+    /// the standby is not ready in time (--ready-within), or if it takes over in leader-blips. A frozen leader has 5s
+    /// to step down after it resumes.
     #[arg(long, value_name = "COMMAND", requires_all = ["etcd", "command"], value_parser = check_command)]
     #[arg(conflicts_with = "peers", help_heading = LEADS)]
     pub(crate) leads: Option<String>,
-    /// Shell command that exits with 0 once a standby can take over.
+    /// Shell command that exits with 0 once the standby can take over.
+    ///
+    /// For example, check that a database replica is streaming. drill waits for this before it injects a fault or kills
+    /// the leader. The command runs only for the copy that does not lead, and only while no fault is active. Unlike
+    /// --leads, it may use etcd.
+    ///
+    /// The standby must also have connected to etcd. Without this option, it is ready 3s after it has connected.
     #[arg(long, value_name = "COMMAND", requires = "leads", value_parser = check_command)]
     #[arg(conflicts_with = "peers", help_heading = LEADS, hide_short_help = true)]
     ready: Option<String>,
-    /// How long a standby may take to become ready [default: 90s].
+    /// How long the standby may take to become ready [default: 90s].
+    ///
+    /// If it takes longer after a failure, the round fails with "did not rejoin". Before the first fault, drill exits
+    /// with 1 instead. --ready defines when the standby is ready.
     #[arg(long, value_name = "DURATION", requires = "leads", value_parser = duration)]
     #[arg(conflicts_with = "peers", help_heading = LEADS, hide_short_help = true)]
     ready_within: Option<Duration>,
-    /// TTL of the leader's lock [default: that of the longest lease].
+    /// TTL of the leader's lock [default: the copies' longest lease TTL].
+    ///
+    /// The TTL determines how long the rounds last, and a takeover may take the TTL plus --max-gap. The default ignores
+    /// the leases of --setup.
+    ///
+    /// This option is required if the copies have no lease, as with v2 keys, or if their longest TTL is above 60s.
     #[arg(long, value_name = "DURATION", requires = "leads", value_parser = duration)]
     #[arg(conflicts_with = "peers", help_heading = LEADS, hide_short_help = true)]
     ttl: Option<Duration>,

@@ -186,7 +186,7 @@ impl ServiceCopy {
         if self.ready.is_some() {
             return match &self.readiness {
                 Some(run) => run.failure.as_ref().map(|failure| format!("--ready failed: {failure}")),
-                None => Some("--ready has not ended".into()),
+                None => Some("--ready has not finished".into()),
             };
         }
         if self.is_running() && connected.elapsed() >= READY_AFTER_CONNECT {

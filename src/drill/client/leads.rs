@@ -68,7 +68,8 @@ impl LeadsCheck {
         let exchanges = self.launcher.observer.sample()?.exchanges;
         ensure!(
             !exchanges.iter().any(|exchange| exchange.is_peer),
-            "--leads contacts etcd, which never names two leaders; make it ask the copy itself, or try the leader's work"
+            "--leads contacts etcd, which never names two leaders, so every service would pass; use a check that asks \
+             the copy itself or tries the leader's work"
         );
         Ok(())
     }

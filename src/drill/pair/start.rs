@@ -83,9 +83,9 @@ impl PairRound<'_> {
             } else if self.journal.now() < deadline {
                 continue;
             } else if leads {
-                format!("--leads says yes for {name}, which has not connected to etcd within {timeout:?} (--timeout)")
+                format!("{name} passes --leads, but has not connected to etcd within {timeout:?} (--timeout)")
             } else {
-                format!("neither copy leads without a fault: {} after {timeout:?} (--timeout)", self.last_no(FIRST))
+                format!("neither copy leads within {timeout:?} (--timeout) without a fault: {}", self.last_no(FIRST))
             };
             return Err(self.explain(FIRST, problem));
         }
@@ -97,7 +97,7 @@ impl PairRound<'_> {
             Ok(PairState::Ready { leader }) => Ok(leader),
             Ok(PairState::TwoLeaders) => Err(both_lead()),
             Ok(PairState::NoLeader) => {
-                let problem = format!("neither copy leads once both are running: {}", self.last_no(FIRST));
+                let problem = format!("neither copy leads after the second one has started: {}", self.last_no(FIRST));
                 Err(self.explain(FIRST, problem))
             }
             Ok(PairState::NotReady(NotReady { copy, reason, .. })) => {
@@ -132,7 +132,7 @@ impl PairRound<'_> {
     }
 
     fn last_no(&self, copy: usize) -> String {
-        let failure = self.journal.last_failure(copy).unwrap_or("no steady yes".into());
+        let failure = self.journal.last_failure(copy).unwrap_or("it does not keep exiting with 0".into());
         format!("--leads fails for {} ({failure})", self.name(copy))
     }
 
@@ -156,10 +156,10 @@ impl PairRound<'_> {
         match leases.iter().map(|lease| lease.ttl).max() {
             Some(ttl) if ttl <= MAX_TTL => Ok(ttl),
             Some(ttl) => bail!(Usage(format!(
-                "the longest lease has a TTL of {ttl:?}, which is above {MAX_TTL:?}; give the election's TTL with --ttl"
+                "the longest lease TTL is {ttl:?}, above {MAX_TTL:?}; give the TTL of the leader's lock with --ttl"
             ))),
             None => {
-                bail!(Usage("the copies have no lease; give the time after which the lock expires with --ttl".into()))
+                bail!(Usage("the copies have no lease; give the TTL of the leader's lock with --ttl".into()))
             }
         }
     }
@@ -167,7 +167,7 @@ impl PairRound<'_> {
 
 fn both_lead() -> Error {
     anyhow!(
-        "both copies lead without a fault; --leads must exit with 0 only for the copy that does the leader's work, and \
-         each copy needs its own name ($PLAYDEAD_COPY) and files ($PLAYDEAD_WORK)"
+        "both copies lead without a fault; check that --leads fails on a standby, and that each copy uses its own name \
+         ($PLAYDEAD_COPY) and directory ($PLAYDEAD_WORK)"
     )
 }

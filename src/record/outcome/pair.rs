@@ -82,41 +82,42 @@ impl PairOutcome {
                 .hint(two_leaders_hint(when.stage)),
             Self::NoLeader { when, length, ttl, limit, has_only_timeouts } => summary("no leader")
                 .reason(format!(
-                    "no copy that could reach etcd led for {}, starting {when} (TTL {ttl:?} plus --max-gap {limit:?})",
+                    "no copy with access to a quorum led for {}, starting {when} (limit: TTL {ttl:?} plus --max-gap \
+                     {limit:?})",
                     seconds(*length)
                 ))
                 .hint(no_leader_hint(*has_only_timeouts)),
             Self::NotRejoined { copy, when, length, reason } => summary("did not rejoin")
                 .reason(format!("{copy} was not ready for {}, starting {when}: {reason}", seconds(*length)))
-                .hint("a former leader must become a standby; if that only takes longer, increase --ready-within"),
+                .hint("the copy must become a standby again; if it only needs more time, increase --ready-within"),
             Self::NeedlessTakeover { copy, after } => summary("needless takeover")
-                .reason(format!("{copy} took over {} after the first blip", seconds(*after)))
+                .reason(format!("{copy} took over {} after the leader first lost etcd for 0.2 s", seconds(*after)))
                 .hint("renew the lease as soon as the connection is back, and give it up only when it has expired"),
             Self::NotAffected(copy) => summary("the failure did not affect the service")
                 .reason(format!("{copy} did not use etcd during the failure"))
-                .hint("if it never does in this role, omit this round from --kinds"),
+                .hint("if the service never uses etcd in that role, use --kinds to leave out this round"),
             Self::Unsteady => summary("no steady leader")
-                .reason("the leader changed just before a step of the round")
-                .hint("repeat the round with --kinds"),
+                .reason("the leader changed just before drill's next step, such as the fault or the kill")
+                .hint("run this round again with --kinds"),
         }
     }
 }
 
 fn two_leaders_hint(stage: Stage) -> &'static str {
     match stage {
-        Stage::Failure => "time the lease locally, and stop leading before it can expire, even if etcd does not answer",
-        Stage::Resume => "stop leading when the lease has expired, or when a renewal reports that it is gone",
-        Stage::Heal | Stage::Kill => "lead only after a campaign has succeeded, and only while its lease is alive",
+        Stage::Failure => "stop leading before the lease can expire; use a local timer, because etcd may not answer",
+        Stage::Resume => "stop leading as soon as the TTL has passed or a renewal reports that the lease is gone",
+        Stage::Heal | Stage::Kill => "lead only after a campaign has succeeded, and only while the lease is valid",
         Stage::Restart => {
-            "after waiting for the lock, check that the own key still exists; if --leads reads a file, remove that \
-             file in the start script"
+            "after waiting for the lock, check that the copy's key still exists; if --leads reads a marker file, \
+             remove that file in the start script"
         }
     }
 }
 
 fn no_leader_hint(has_only_timeouts: bool) -> &'static str {
     if has_only_timeouts {
-        return "every run of --leads timed out; it must answer within 3s";
+        return "every run of --leads timed out; use a check that finishes within 3s";
     }
     "keep campaigning after an error, with a new lease if the old one has expired; if the takeover is only slow, \
      increase --max-gap"

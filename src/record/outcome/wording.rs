@@ -207,8 +207,8 @@ impl fmt::Display for Note {
             ),
             Self::LedAfterResume { copy, length } => write!(
                 f,
-                "{copy} still led for {} after it resumed; to make that harmless, fence its writes, for example with \
-                 the revision of its lock",
+                "{copy} still led for {} after the freeze; fence the leader's writes, for example with the lock's \
+                 revision, so that a former leader's writes are rejected",
                 seconds(*length)
             ),
             Self::TokenRejected => f.write_str("etcd rejected the service's token; log in again after that error"),

@@ -153,6 +153,11 @@ sample_etcd_drill() {
     jq -e '.rounds[1]' last.json
 }
 
+sample_pair_drill() {
+  recorded drill drill --etcd --leads '[ "$PLAYDEAD_COPY" = copy1 ]' --ttl 1s --kinds leader-blips -- \
+    sh -c 'while sleep 0.2; do curl -s etcd1:2379/version; done'
+}
+
 # A flap skips a cycle for which it wakes too late.
 sample_scenario() {
   cat >scenario.toml <<'END'
@@ -197,6 +202,7 @@ test_the_manual_lists_exactly_the_fields_that_are_printed() {
   eventually sample_stuck_client
   sample_session
   eventually sample_etcd_drill
+  sample_pair_drill
   sample_lab
   python3 -B "$TESTS/etcd/json_fields/check_output.py" <samples
 }

@@ -28,6 +28,7 @@ testkit::shell_modules!(
     drill_gate,
     drill_jobs,
     drill_lab,
+    drill_leads,
     drill_own_cluster,
     drill_rounds,
     follower,

@@ -26,6 +26,29 @@ test_a_start_defect_fails_under_rootless_podman() {
   is_clean as_user podman
 }
 
+# drill_pair ENGINE [OPTION...]: the standby can take over only if the freeze and the kill reach the container.
+drill_pair() {
+  drill 0 --etcd --leads ./is-leader.sh --kinds leader-frozen "${@:2}" -- "$1" run localhost/agent --ttl 5
+  holds '.rounds[0] | .code == "ok" and .takeover_ms > 3000 and .takeover_after_kill_ms > 3000'
+}
+
+test_two_containers_elect_a_leader() {
+  import_agent docker
+  drill_pair docker --etcd-tls --etcd-host-names
+  is_clean docker
+}
+
+# tier: extra
+test_two_containers_of_podman_elect_a_leader() {
+  import_agent as_user podman
+  drill_pair podman
+  is_clean as_user podman
+
+  import_agent podman
+  drill_pair podman --privileged
+  is_clean podman
+}
+
 # tier: extra
 test_rootless_podman_is_stopped_even_without_drills_options() {
   import_agent as_user podman

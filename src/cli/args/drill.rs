@@ -28,8 +28,7 @@ const FILTERS: &str = "Traffic filters";
 const EXAMPLES: &str = "Examples:
   playdead drill --etcd --jobs 4 --every 500ms --request ./works.sh -- ./service
   playdead drill --etcd --jobs 5 --leads ./is-leader.sh -- ./service
-  playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client
-  playdead drill db1:5432 --request http://localhost:8000/orders --strict -- ./app";
+  playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client";
 
 const KINDS_HELP: &str = "Failures to test, e.g. dead-host,power-cycle";
 const KINDS_DETAILS: &str = "\
@@ -51,7 +50,6 @@ pub(crate) struct DrillArgs {
     /// Server that appears to fail, as HOST:PORT.
     ///
     /// Accepts the same peers as a fault; see `playdead dead-host --help`. dead-process and hung-process need a port.
-    ///
     /// A role, such as leader, is resolved again for each round.
     #[arg(value_name = "PEER", required_unless_present = "etcd", value_parser = ListParser(parse_peers))]
     peers: Vec<List<PeerSpec>>,
@@ -149,7 +147,9 @@ pub(crate) struct DrillArgs {
     /// With --leads, two copies may be without a leader for the TTL plus this limit.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) max_gap: Option<Duration>,
-    /// How long a connection may be stuck [default: --notice-within under the fault, --recover-within after it].
+    /// How long a connection may be stuck.
+    ///
+    /// The default is --notice-within under the fault, and --recover-within after it.
     ///
     /// Use this if a connection, such as a driver's monitor, may wait longer than the client's operations.
     ///
@@ -224,7 +224,7 @@ pub(crate) struct DrillArgs {
     /// long-outage, from the limit (15s, or --max-gap) until the heal. The service's lease should therefore be shorter
     /// than the limit.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
-    #[arg(conflicts_with = "peers")]
+    #[arg(conflicts_with = "peers", hide_short_help = true)]
     pub(crate) when_alone: Option<String>,
     /// Container engine of a start script.
     ///

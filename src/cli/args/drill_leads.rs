@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use clap::Args;
 
+use super::drill_lab::ETCD;
 use crate::drill::{PairFailure, PairOptions};
 use crate::fault::time::duration;
 
-const LEADS: &str = "Leader election";
 const DEFAULT_READY_WITHIN: Duration = Duration::from_secs(90);
 
 // clap waives `requires` if a peer is given, because a peer conflicts with `--etcd`.
@@ -38,7 +38,7 @@ pub(crate) struct DrillLeadsArgs {
     /// the standby is not ready in time (--ready-within), or if it takes over in leader-blips. A frozen leader has 5s
     /// to step down after it resumes.
     #[arg(long, value_name = "COMMAND", requires_all = ["etcd", "command"], value_parser = check_command)]
-    #[arg(conflicts_with = "peers", help_heading = LEADS)]
+    #[arg(conflicts_with = "peers", help_heading = ETCD)]
     pub(crate) leads: Option<String>,
     /// Shell command that exits with 0 once the standby can take over.
     ///
@@ -48,14 +48,14 @@ pub(crate) struct DrillLeadsArgs {
     ///
     /// The standby must also have connected to etcd. Without this option, it is ready 3s after it has connected.
     #[arg(long, value_name = "COMMAND", requires = "leads", value_parser = check_command)]
-    #[arg(conflicts_with = "peers", help_heading = LEADS, hide_short_help = true)]
+    #[arg(conflicts_with = "peers", help_heading = ETCD, hide_short_help = true)]
     ready: Option<String>,
     /// How long the standby may take to become ready [default: 90s].
     ///
     /// If it takes longer after a failure, the round fails with "did not rejoin". Before the first fault, drill exits
     /// with 1 instead. --ready defines when the standby is ready.
     #[arg(long, value_name = "DURATION", requires = "leads", value_parser = duration)]
-    #[arg(conflicts_with = "peers", help_heading = LEADS, hide_short_help = true)]
+    #[arg(conflicts_with = "peers", help_heading = ETCD, hide_short_help = true)]
     ready_within: Option<Duration>,
     /// TTL of the leader's lock [default: the copies' longest lease TTL].
     ///
@@ -64,7 +64,7 @@ pub(crate) struct DrillLeadsArgs {
     ///
     /// This option is required if the copies have no lease, as with v2 keys, or if their longest TTL is above 60s.
     #[arg(long, value_name = "DURATION", requires = "leads", value_parser = duration)]
-    #[arg(conflicts_with = "peers", help_heading = LEADS, hide_short_help = true)]
+    #[arg(conflicts_with = "peers", help_heading = ETCD, hide_short_help = true)]
     ttl: Option<Duration>,
 }
 

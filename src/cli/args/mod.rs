@@ -290,7 +290,7 @@ Examples:
     ///
     /// With --etcd, drill needs no PEER. It starts a private cluster, and tests a service against the loss of a member,
     /// of the quorum and of all members. COMMAND may be `docker run IMAGE` or `podman run IMAGE`. In a start script,
-    /// write `docker run $PLAYDEAD_CONTAINER_OPTIONS IMAGE`.
+    /// write `docker run $PLAYDEAD_CONTAINER_OPTIONS IMAGE`. --leads tests the leader election of two copies.
     ///
     /// A long-running client prints a line per operation. By default, a line on stdout is a success and a line on
     /// stderr is an error. Its stdout is a terminal, so most programs flush each line. If it exits under a fault, it is
@@ -301,8 +301,6 @@ Examples:
     ///
     /// drill also watches the client's sockets. A connection that is stuck beyond a limit fails the round, even while
     /// other threads succeed. A failover counts only if another server sends the client data.
-    ///
-    /// The report shows the time to the first error, the longest gap and the recovery time.
     ///
     /// Exits with 3 if a limit is exceeded, the client exits or does not recover, or a round is untested, e.g. because
     /// its fault matches no traffic. Exits with 1 if the client does not work without a fault.

@@ -1,4 +1,4 @@
-//! Brings up a leader and a ready standby. Whatever goes wrong here is an error of the drill, because no fault caused it.
+//! Brings up a leader and a ready standby. Whatever goes wrong here ends the drill, because no fault has caused it.
 //!
 //! The second copy starts only once the first leads, since many services cannot initialize their cluster concurrently.
 

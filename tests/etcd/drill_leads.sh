@@ -1,0 +1,155 @@
+#!/usr/bin/env bash
+# `playdead drill --etcd --leads`. Each mechanism runs once here. `src/drill/judge/pair/tests.rs` has the rules, and
+# `src/cli/commands/drill/pair_replay_tests.rs` every defect of the agent.
+
+source "$TESTS/kit/src/etcd_drill.sh"
+
+pair=(--etcd --leads ./is-leader.sh)
+
+# A service without an election, which only talks to etcd.
+poller='while sleep 0.2; do curl -s etcd1:2379/version >/dev/null; done'
+first_leads='[ "$PLAYDEAD_COPY" = copy1 ]'
+
+has_left_nothing() {
+  has_no_lab && prints_nothing find "${TMPDIR:-/tmp}" -maxdepth 1 -name 'playdead-run-*' && ! pgrep -f '^sleep 300'
+}
+
+# is_refused TEXT ARGUMENT...
+is_refused() {
+  ends 2 playdead drill "${@:2}"
+  says "$1"
+}
+
+test_bad_options_are_refused() {
+  echo 'nodes.a = { addresses = ["127.0.0.1"], check = "etcd" }' >nodes.toml
+  is_refused 'private lab' --etcd=etcd://127.0.0.1:2379 --leads true -- true
+  is_refused 'private lab' --etcd --nodes nodes.toml --leads true -- true
+  is_refused 'needs --leads' --etcd --kinds dead-host,leader-frozen -- true
+  is_refused 'needs --leads' --etcd --accept Both-Alone -- true
+  is_refused 'needs --etcd' 127.0.0.1:1 --kinds leader-blips -- true
+  is_refused 'two containers' --etcd --leads true -- docker run --name app app
+  is_refused 'is empty' --etcd --leads ' ' -- true
+  is_refused '--leads' 127.0.0.1:1 --leads true -- true
+  is_refused '--leads' --etcd --ready true -- true
+  is_refused 'COMMAND' --etcd --leads true --request true
+  is_refused '--ttl' --etcd --leads true --ttl 0s -- true
+}
+
+rounds_of() { playdead drill --etcd --leads true --dry-run --json "$@" -- true | jq -r '[.plan[].text] | join(",")'; }
+
+test_the_default_rounds_depend_on_a_request() {
+  local five=leader-cut-off,leader-frozen,standby-cut-off,both-alone,leader-blips
+  [ "$(rounds_of)" = $five ]
+  [[ $(rounds_of --request true) == "no fault,dead-process,"*",start-alone,$five" ]]
+  [ "$(rounds_of --request true --kinds both-alone,Both-Alone)" = both-alone ]
+  [ "$(rounds_of --kinds leader-blips,dead-host)" = 'no fault,dead-host,leader-blips' ]
+}
+
+# tier: slow
+test_a_pair_that_proves_nothing_ends_the_drill() {
+  ends 1 playdead drill --etcd --leads true -- sh -c "$poller"
+  says 'both copies lead'
+  ends 1 playdead drill --etcd --leads 'echo not me; false' --timeout 2s -- sh -c "$poller"
+  says 'neither copy leads' 'not me'
+  ends 1 playdead drill --etcd --leads "$first_leads" --timeout 2s -- sleep 300
+  says 'not connected to etcd'
+  ends 1 playdead drill --etcd --leads "$first_leads" -- sh -c "$first_leads || { echo locked; exit 1; }; $poller"
+  says 'copy2 does not stay up' locked
+
+  # etcd would never say yes for both.
+  ends 1 playdead drill --etcd --setup 'etcdctl put leader copy1' --ttl 2s \
+    --leads '[ "$(etcdctl get leader --print-value-only)" = "$PLAYDEAD_COPY" ]' -- sh -c "$poller"
+  says '--leads contacts etcd'
+
+  ends 2 playdead drill --etcd --setup 'etcdctl lease grant 30' --leads "$first_leads" -- sh -c "$poller"
+  says 'no lease' --ttl
+  ends 2 playdead drill "${pair[@]}" -- ./agent.py --ttl 61
+  says 61s --ttl
+  has_left_nothing
+}
+
+# tier: slow
+test_the_sound_agent_passes_every_round() {
+  cat >start.sh <<'END'
+#!/bin/sh -e
+# The agent leaves the process group, so only the cgroup finds it.
+starts=$(cat "$PLAYDEAD_WORK/starts")x
+echo "$starts" >"$PLAYDEAD_WORK/starts"
+touch "$PLAYDEAD_SHARED/$PLAYDEAD_COPY"
+echo "$PLAYDEAD_JOB $(hostname) $PLAYDEAD_COPY $PLAYDEAD_ADDRESS $starts $(ls "$PLAYDEAD_SHARED" | xargs)" >>starts
+setsid ./agent.py --ttl 6 &
+wait
+END
+  drill 0 "${pair[@]}" --jobs 5 --etcd-tls --etcd-auth --setup 'touch "$PLAYDEAD_WORK/starts"' -- sh -e start.sh
+  holds '[.rounds[] | select(.code == "ok").kind] ==
+    ["leader-cut-off", "leader-frozen", "standby-cut-off", "both-alone", "leader-blips"]'
+  holds 'all(.rounds[]; .ttl_ms == 6000 and .both_led_ms == 0 and .copies[].exits == [])'
+  holds 'all(.rounds[:4][]; .takeover_after_kill_ms > 3000)'
+  holds '.rounds[1].copies[0].each_second | test("^L+\\|-{7,}\\|")'
+
+  [ "$(grep -c ' copy1 copy1 10.77.0.21 x copy1$' starts)" = 5 ]
+  [ "$(grep -c ' copy2 copy2 10.77.0.22 x copy1 copy2$' starts)" = 5 ]
+  [ "$(grep -c ' xx copy1 copy2$' starts)" = 4 ]
+  [ "$(cut -d ' ' -f 1 starts | sort -u | xargs)" = '1 2 3 4 5' ]
+  has_left_nothing
+}
+
+# tier: slow
+test_one_report_has_the_rounds_of_one_copy_and_of_two() {
+  # Each copy also listens at its own address. The cut-off leader must lose the other's.
+  cat >start.sh <<'END'
+python3 -m http.server --bind "$PLAYDEAD_ADDRESS" 8001 2>/dev/null &
+while sleep 0.5; do curl -so /dev/null -m 0.5 copy2:8001 && echo reached || echo lost; done >"$PLAYDEAD_WORK/peer" &
+exec ./agent.py --ttl 4 --defect trusts-expired-lock
+END
+  drill 3 "${pair[@]}" --jobs 2 --kinds leader-cut-off,dead-process,leader-blips --accept leader-blips --out record \
+    --request ./works.sh --every 500ms --max-gap 5s --down 6s --recover-within 15s --settle 1s -- sh start.sh
+  holds '[.rounds[] | "\(.kind):\(.code)"] ==
+    ["no-fault:ok", "dead-process:ok", "leader-cut-off:two-leaders", "leader-blips:ok"]'
+  holds '.rounds[2] | .both_led_ms > 3000 and .log == "output/3.txt"'
+
+  [ "$(grep -oP '<testcase name="\K[a-z-]+(?=")' record/junit.xml | xargs)" = 'no-fault dead-process leader-cut-off leader-blips' ]
+  grep -q '1 of 3 rounds did not pass' record/summary.md
+  grep -q 'accepted, but now passing: leader-blips' record/summary.md
+  grep -q 'copy2 leads' record/timeline.svg
+  grep -q 'copy2 --leads: yes' record/output/3.txt
+  [[ $(uniq record/work/leader-cut-off/copy1/peer | xargs) == *'reached lost reached'* ]]
+  has_left_nothing
+}
+
+# tier: slow
+test_a_copy_that_exits_is_restarted_and_one_that_stays_unready_fails() {
+  # The standby exits under the cut, and is never ready in its second run.
+  drill 0 "${pair[@]}" --kinds standby-cut-off --accept standby-cut-off --ready-within 10s \
+    --ready '[ "$(wc -l <"$PLAYDEAD_WORK/runs")" = 1 ] || { echo stale; exit 1; }' -- \
+    sh -c 'echo >>"$PLAYDEAD_WORK/runs"; exec ./agent.py --ttl 4 --defect exits-when-alone'
+  holds '.rounds[0] | .code == "not-rejoined" and .accepted and (.reasons[0] | test("copy2 .*stale"))'
+  holds '.rounds[0].copies | .[0].exits == [] and (.[1].exits[0] | test("lost etcd"))'
+}
+
+# tier: slow
+test_a_missed_fault_and_a_pause_of_drill_are_untested() {
+  drill 3 --etcd --leads "$first_leads" --ttl 1s --kinds leader-blips --accept leader-blips -- \
+    sh -c 'curl -s etcd1:2379/version; exec sleep 300'
+  holds '.rounds[0].code == "not-affected"'
+
+  "$PLAYDEAD" drill --json --etcd --leads "$first_leads" --ttl 3s --kinds leader-blips -- sh -c "$poller" \
+    >drill.json 2>drill.log &
+  eventually grep -q 'fault active' drill.log
+  kill -STOP $!
+  sleep 4
+  kill -CONT $!
+  not wait $!
+  holds '.rounds[0].code == "paused"'
+}
+
+# tier: slow
+test_a_frozen_copy_does_not_outlive_the_drill() {
+  for signal in TERM KILL; do
+    "$PLAYDEAD" drill "${pair[@]}" --kinds leader-frozen -- ./agent.py 2>"$signal.log" &
+    eventually grep -q 'copy1 is frozen' "$signal.log"
+    kill "-$signal" $!
+    not wait $!
+    eventually has_left_nothing
+  done
+}

@@ -226,8 +226,11 @@ class Agent:
 
     def renew(self, etcd: Etcd, lease: str) -> bool:
         """Returns false if the lease has expired."""
-        is_alive = "TTL" in etcd.call("lease/keepalive", {"ID": lease})
-        return is_alive or self.defect == ("ignores-expired-lease" if self.has_lock else "waits-with-expired-lease")
+        if "TTL" in etcd.call("lease/keepalive", {"ID": lease}):
+            return True
+        if self.has_lock:
+            return self.defect == "ignores-expired-lease"
+        return self.defect == "waits-with-expired-lease"
 
     def acquire(self, etcd: Etcd, lease: str) -> bool:
         if self.defect == "never-takes-over" and self.has_campaigned:

@@ -94,6 +94,11 @@ impl Setup {
         Ok(Self { drill, executor, etcd, privilege, work, directory })
     }
 
+    /// No round can use the setup afterwards. Its work directory stays.
+    pub(super) fn remove_lab(&mut self) {
+        self.etcd = None;
+    }
+
     /// Looks up which nodes have the drill's roles now.
     pub(super) fn resolve_roles(&self) -> Result<Resolved> {
         let cluster = &self.executor.cluster;

@@ -38,7 +38,7 @@ pub(super) struct Run<'a> {
 }
 
 pub(super) struct Job<'a> {
-    /// Counted from 1. `None` if this is the only job.
+    /// Counted from 1. `None` if errors need not name the job, because it is the only one or has only one round.
     pub(super) number: Option<usize>,
     pub(super) run: &'a Run<'a>,
     pub(super) setup: &'a Setup,

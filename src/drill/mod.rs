@@ -72,10 +72,8 @@ pub(crate) fn run(
     if let Some(labs) = pair_labs
         && !drill.pair_rounds().is_empty()
     {
-        // Each pair has its own lab, and needs the disk space of these.
-        for setup in &mut setups {
-            setup.etcd = None;
-        }
+        // Frees the disk space for the labs of the pairs.
+        setups.iter_mut().for_each(Setup::remove_lab);
         results.extend(run.run_pairs(labs, &mut work_files));
     }
 

@@ -52,7 +52,7 @@ impl PairJobs<'_> {
 
     fn run_round(&self, failure: PairFailure, step: String, job: usize) -> Result<RoundEnd> {
         let &Run { whole, guard, record, .. } = self.run;
-        let setup = match self.labs.set_up(whole, &step, job, guard) {
+        let setup = match self.labs.create(whole, &step, job, guard) {
             Ok(setup) => setup,
             Err(error) => return Ok(RoundEnd { step, failed: None, error: Some(error) }),
         };

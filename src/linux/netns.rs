@@ -61,7 +61,7 @@ pub struct NetNs {
     /// A container's `/etc` files, by name and content. They are copies, because a mount from another mount namespace
     /// cannot be bound here.
     etc_copies: Vec<(&'static str, Vec<u8>)>,
-    /// See [`with_host_name`](Self::with_host_name).
+    /// If set, programs also get their own IPC namespace. See [`with_host_name`](Self::with_host_name).
     host_name: Option<String>,
 }
 
@@ -275,7 +275,7 @@ impl NetNs {
             hide_nscd()?;
             if let Some(name) = &self.host_name {
                 unshare(CloneFlags::CLONE_NEWUTS | CloneFlags::CLONE_NEWIPC)
-                    .context("cannot create a UTS namespace")?;
+                    .context("cannot create UTS and IPC namespaces")?;
                 sethostname(name).context("cannot set the host name")?;
             }
             Ok(f())

@@ -23,7 +23,7 @@ mod writer;
 pub(crate) use event::{CopySpans, Event, FORMAT, HealthEvidence, Mark, MemberState, Observed, RunResult, Stamped};
 pub(crate) use plain::{cut, json, line, plain};
 pub(crate) use round::{
-    CopyReport, EtcdRound, EvidenceKind, MemberRoles, PairRound, RoundReport, RoundResult, StuckConnection,
+    CopyReport, EtcdRound, EvidenceKind, MemberRoles, PairReport, RoundReport, RoundResult, StuckConnection,
 };
 pub(crate) use round_text::INSIDE_RECORD;
 pub(crate) use story::{DrillReport, background_failure, step_order};

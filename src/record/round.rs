@@ -123,12 +123,12 @@ pub(crate) struct EtcdRound {
     /// Whether the round is untested because drill cannot apply it to this cluster.
     pub(crate) unavailable: bool,
     #[serde(flatten)]
-    pub(crate) pair: Option<PairRound>,
+    pub(crate) pair: Option<PairReport>,
 }
 
-/// What a round of `--leads` adds to that.
+/// What a round of `--leads` adds to its [`EtcdRound`].
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct PairRound {
+pub(crate) struct PairReport {
     pub(crate) ttl_ms: f64,
     /// The copy that led when the failure began.
     pub(crate) leader: String,
@@ -229,7 +229,7 @@ impl RoundReport {
     }
 
     /// `None` unless the round had two copies.
-    pub(crate) fn pair(&self) -> Option<&PairRound> {
+    pub(crate) fn pair(&self) -> Option<&PairReport> {
         self.etcd.as_ref()?.pair.as_ref()
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::round::{EtcdRound, PairRound, RoundReport, RoundResult, StuckConnection};
+use super::round::{EtcdRound, PairReport, RoundReport, RoundResult, StuckConnection};
 
 /// Shorter pauses are common on a busy machine, and get no remark.
 const NOTABLE_PAUSE_MS: f64 = 500.0;
@@ -152,7 +152,7 @@ impl EtcdRound {
     }
 }
 
-impl PairRound {
+impl PairReport {
     /// For how long both copies led, and neither. Leaves out a time that is zero.
     pub(crate) fn describe_times(&self) -> Vec<String> {
         let mut parts = Vec::new();

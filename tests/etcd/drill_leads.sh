@@ -122,9 +122,11 @@ test_a_copy_that_exits_is_restarted_and_one_that_stays_unready_fails() {
   # The standby exits under the cut, and is never ready in its second run.
   drill 0 "${pair[@]}" --kinds standby-cut-off --accept standby-cut-off --ready-within 10s \
     --ready '[ "$(wc -l <"$PLAYDEAD_WORK/runs")" = 1 ] || { echo stale; exit 1; }' -- \
-    sh -c 'echo >>"$PLAYDEAD_WORK/runs"; exec ./agent.py --ttl 4 --defect exits-when-alone'
+    sh -c 'echo >>"$PLAYDEAD_WORK/runs"; setsid sleep 300 & exec ./agent.py --ttl 4 --defect exits-when-alone'
   holds '.rounds[0] | .code == "not-rejoined" and .accepted and (.reasons[0] | test("copy2 .*stale"))'
   holds '.rounds[0].copies | .[0].exits == [] and (.[1].exits[0] | test("lost etcd"))'
+  holds '.rounds[0].notes | length == 1 and (.[0] | test("^copy2 .*left processes"))'
+  has_left_nothing
 }
 
 # tier: slow

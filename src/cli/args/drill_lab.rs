@@ -72,7 +72,11 @@ impl DrillLabArgs {
         options.into_iter().find_map(|(name, is_given)| is_given.then_some(name))
     }
 
-    pub(crate) fn check_forwards(&self) -> Result<(), Usage> {
+    pub(crate) fn check(&self) -> Result<(), Usage> {
+        if self.etcd_flag.iter().any(|flag| flag.contains('\n')) {
+            return Err(Usage("--etcd-flag must not contain a newline".into()));
+        }
+
         let mut ports = BTreeSet::new();
         for Forward { local_port, .. } in &self.forward {
             if !ports.insert(local_port) {

@@ -42,6 +42,8 @@ pub(in crate::drill) struct ServiceCopy {
     /// When drill saw the current run reach etcd.
     connected: Option<Instant>,
     next_sample: Instant,
+    /// Whether processes were still running after one of its exits.
+    pub(in crate::drill) has_left_processes: bool,
 }
 
 impl ServiceCopy {
@@ -52,7 +54,7 @@ impl ServiceCopy {
         host: &ServiceHost,
         round_log: &Log,
     ) -> Result<Self> {
-        // A thread's ID names the cgroup.
+        // A thread's ID and start time name the cgroup, so each cgroup needs a new thread. It need not stay.
         on_own_thread("copy", || {
             let scope = scope_of_current_thread();
             let variables = context.setup.script_template_on(host).env;
@@ -69,6 +71,7 @@ impl ServiceCopy {
                 log: Arc::new(Mutex::new(round_log.for_copy(&host.name)?)),
                 connected: None,
                 next_sample: Instant::now(),
+                has_left_processes: false,
             })
         })
     }
@@ -93,6 +96,7 @@ impl ServiceCopy {
         // The traffic of the previous run must not count for this one.
         self.sample()?;
         self.connected = None;
+        self.check_readiness(false);
 
         let log = Arc::clone(&self.log);
         self.service.start(&mut self.launcher, move |stream, line, is_complete| {
@@ -116,9 +120,13 @@ impl ServiceCopy {
         self.service.cgroups().context("internal error: the copy has no cgroup")?.set_frozen(is_frozen)
     }
 
-    /// If the command has exited, kills the processes that it has left, and describes the exit.
+    /// If the command has exited, kills the processes that it has left, as systemd and container engines do, and
+    /// describes the exit.
     pub(in crate::drill) fn take_exit(&mut self) -> Result<Option<String>> {
         let Some(code) = self.service.exit()? else { return Ok(None) };
+        if let Some(cgroups) = self.service.cgroups() {
+            self.has_left_processes |= !cgroups.workload()?.is_empty();
+        }
         let printed = self.service.kill()?.unwrap_or_default();
 
         let mut log = self.log();
@@ -182,6 +190,9 @@ impl ServiceCopy {
 
     /// `None` if it is ready.
     pub(in crate::drill) fn reason_for_not_ready(&self) -> Option<String> {
+        if !self.is_running() {
+            return Some("it is not running".into());
+        }
         let Some(connected) = self.connected else { return Some("it has not connected to etcd".into()) };
         if self.ready.is_some() {
             return match &self.readiness {
@@ -189,7 +200,7 @@ impl ServiceCopy {
                 None => Some("--ready has not finished".into()),
             };
         }
-        if self.is_running() && connected.elapsed() >= READY_AFTER_CONNECT {
+        if connected.elapsed() >= READY_AFTER_CONNECT {
             return None;
         }
         Some(format!("it has not stayed up for {READY_AFTER_CONNECT:?} after connecting to etcd"))

@@ -14,6 +14,7 @@ use super::process::Launcher;
 use super::repeat::{CheckRun, RepeatedCommand};
 use crate::drill::context::RoundContext;
 use crate::drill::etcd::ServiceHost;
+use crate::drill::judge::pair::Answer;
 use crate::drill::spec::scope_of_current_thread;
 use crate::linux::thread::{lock, on_own_thread};
 
@@ -25,7 +26,7 @@ pub(in crate::drill) struct LeadsCheck {
     launcher: Launcher,
     log: Arc<Mutex<Log>>,
     /// The last answer. The transcript has only the changes.
-    last_answer: &'static str,
+    last_answer: Option<Answer>,
     has_been_observed: bool,
 }
 
@@ -40,7 +41,7 @@ impl LeadsCheck {
         let launcher = on_own_thread("check", || launcher_on(context, host, scope_of_current_thread(), options))?;
         let mut command = RepeatedCommand::new(command, INTERVAL, TIMEOUT);
         command.start_at(Instant::now());
-        Ok(Self { command, launcher, log: Arc::clone(&copy.log), last_answer: "", has_been_observed: false })
+        Ok(Self { command, launcher, log: Arc::clone(&copy.log), last_answer: None, has_been_observed: false })
     }
 
     pub(in crate::drill) fn start_if_due(&mut self) -> Result<()> {
@@ -75,15 +76,15 @@ impl LeadsCheck {
     }
 
     fn write_change(&mut self, run: &CheckRun) {
-        let answer = match run.failure {
-            None => "yes",
-            Some(_) if run.has_timed_out => "no answer",
-            Some(_) => "no",
-        };
-        if answer != self.last_answer {
-            self.last_answer = answer;
-            let details = run.failure.as_ref().map(|failure| format!(" ({failure})")).unwrap_or_default();
-            lock(&self.log).write("--leads", &format!("{answer}{details}"));
+        if self.last_answer.replace(run.answer()) == Some(run.answer()) {
+            return;
         }
+        let word = match run.answer() {
+            Answer::Yes => "yes",
+            Answer::No => "no",
+            Answer::Timeout => "no answer",
+        };
+        let details = run.failure.as_ref().map(|failure| format!(" ({failure})")).unwrap_or_default();
+        lock(&self.log).write("--leads", &format!("{word}{details}"));
     }
 }

@@ -53,7 +53,8 @@ pub(super) struct Launcher {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Party {
     Client,
-    /// With `--etcd`, a check is outside the client's scope, so that it neither meets a fault nor counts as a hit.
+    /// With `--etcd`, a check is outside the client's scope, so that it neither meets a scoped fault nor counts as its
+    /// hit. The exception is [`Launcher::observes_checks`].
     Check,
 }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::process::{Launcher, Party, Process};
+use crate::drill::judge::pair::Answer;
 use crate::drill::spec::{Patterns, Stream};
 use crate::fault::time::text;
 
@@ -22,7 +23,17 @@ pub(in crate::drill) struct CheckRun {
     pub(in crate::drill) start: Instant,
     pub(in crate::drill) end: Instant,
     pub(in crate::drill) failure: Option<String>,
-    pub(in crate::drill) has_timed_out: bool,
+    has_timed_out: bool,
+}
+
+impl CheckRun {
+    pub(in crate::drill) fn answer(&self) -> Answer {
+        match self.failure {
+            None => Answer::Yes,
+            Some(_) if self.has_timed_out => Answer::Timeout,
+            Some(_) => Answer::No,
+        }
+    }
 }
 
 impl RepeatedCommand {

@@ -11,7 +11,6 @@ use super::forward::{Forward, Relay};
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{CleanupAction, Guard};
 use crate::cluster::{Node, lab_nodes, wait_for_lab_with};
-use crate::error::Usage;
 use crate::lab::{self, Certificates, Layout, Options, OwnerLock, PRIVATE_PREFIX, Role};
 use crate::linux::container::launch::Network;
 use crate::linux::netns::NetNs;
@@ -68,9 +67,6 @@ impl LabConditions {
 
     /// Fails if etcd is missing or rejects a flag.
     pub(crate) fn etcd_version(&self) -> Result<Option<String>> {
-        if self.flags.iter().any(|flag| flag.contains('\n')) {
-            bail!(Usage("--etcd-flag must not contain a newline".into()));
-        }
         Ok(lab::find_etcd(self.binary.as_deref(), &self.flags)?.version)
     }
 }

@@ -7,8 +7,8 @@ use anyhow::{Error, Result};
 
 use crate::cleanup::cancel::CancelToken;
 use crate::drill::client::{CheckRun, LeadsCheck};
-use crate::drill::judge::pair::{Answer, Check, PairRecording, Span};
-use crate::linux::thread::lock;
+use crate::drill::judge::pair::{Check, PairRecording, Span};
+use crate::linux::thread::{lock, on_own_thread};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -50,21 +50,26 @@ impl Journal {
     }
 
     /// Checks a copy whenever it is neither dead nor frozen, until `finished` is cancelled.
-    pub(super) fn record_checks(&self, copy: usize, mut check: LeadsCheck, finished: &CancelToken) {
+    pub(super) fn record_checks(&self, copy: usize, check: LeadsCheck, finished: &CancelToken) {
+        // The round waits for checks, so it must also learn of a panic.
+        if let Err(error) = on_own_thread("check", || self.repeat_check(copy, check, finished)) {
+            lock(&self.error).get_or_insert(error);
+        }
+    }
+
+    fn repeat_check(&self, copy: usize, mut check: LeadsCheck, finished: &CancelToken) -> Result<()> {
         let mut last_poll = Instant::now();
         while finished.sleep(POLL_INTERVAL) {
-            if let Err(error) = self.poll(copy, &mut check) {
-                lock(&self.error).get_or_insert(error);
-                return;
-            }
+            self.poll(copy, &mut check)?;
 
             let mut recording = self.lock();
             // Before the failure, a pause only delays the round.
-            if recording.end > recording.fault.start {
+            if recording.has_fault_begun() {
                 recording.longest_pause = recording.longest_pause.max(last_poll.elapsed());
             }
             last_poll = Instant::now();
         }
+        Ok(())
     }
 
     fn poll(&self, copy: usize, check: &mut LeadsCheck) -> Result<()> {
@@ -76,13 +81,8 @@ impl Journal {
     }
 
     fn add_run(&self, copy: usize, run: CheckRun) {
-        let answer = match run.failure {
-            None => Answer::Yes,
-            Some(_) if run.has_timed_out => Answer::Timeout,
-            Some(_) => Answer::No,
-        };
         let span = Span { start: self.time_of(run.start), end: self.time_of(run.end) };
-        self.lock().copies[copy].checks.push(Check { span, answer });
+        self.lock().copies[copy].checks.push(Check { span, answer: run.answer() });
         lock(&self.last_failures)[copy] = run.failure;
     }
 }

@@ -27,6 +27,7 @@ use crate::cleanup::guard::Guard;
 use crate::linux::process::privilege::Privilege;
 use crate::linux::thread::start_in;
 use crate::ops::Executor;
+use crate::record::outcome::Note;
 use crate::record::{CopySpans, Event, RoundReport};
 
 /// How to create the lab of a round.
@@ -49,7 +50,7 @@ struct PairRound<'a> {
 
 impl PairLabs {
     /// Starts a lab that ends with the result. `job` differs between the rounds that run at the same time.
-    pub(super) fn set_up(&self, whole: &Drill, step: &str, job: usize, guard: &Guard) -> Result<Setup> {
+    pub(super) fn create(&self, whole: &Drill, step: &str, job: usize, guard: &Guard) -> Result<Setup> {
         let mut drill = whole.clone();
         drill.etcd.as_mut().context("internal error: --leads needs --etcd")?.job = job;
         // The record matches a heal to its fault by name.
@@ -125,6 +126,7 @@ impl PairRound<'_> {
             begin_ms: record.ms(self.log.start),
             successes: Vec::new(),
             errors: Vec::new(),
+            // Beside the strips of both copies, a cut-off leader's time would not look like a gap.
             gaps: self.in_record_time(&recording.vacancies()),
             marks: Vec::new(),
             copies,
@@ -142,6 +144,9 @@ impl PairRound<'_> {
         let has_passed = report.reasons.is_empty();
         let details = report.etcd.get_or_insert_default();
         details.log = self.context.record.is_saved().then_some(output);
+        for copy in self.copies.iter().filter(|copy| copy.has_left_processes) {
+            details.notes.push(Note::LeftProcesses(copy.name.clone()));
+        }
         if let Some(pair) = &mut details.pair
             && !has_passed
         {

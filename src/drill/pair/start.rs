@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Error, Result, anyhow, bail, ensure};
+use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 
 use super::PairRound;
 use super::waits::PairState;
@@ -25,7 +25,7 @@ const MAX_TTL: Duration = Duration::from_secs(60);
 impl PairRound<'_> {
     /// Records the leader and the TTL.
     pub(super) fn start_pair(&mut self) -> Result<()> {
-        let setup_leases = self.set_up()?;
+        let setup_leases = self.run_setup_command()?;
         self.start_leader()?;
 
         self.phase(&format!("starting {}", self.name(SECOND)));
@@ -48,7 +48,7 @@ impl PairRound<'_> {
     }
 
     /// Returns the leases of `--setup`.
-    fn set_up(&mut self) -> Result<Vec<LeaseId>> {
+    fn run_setup_command(&mut self) -> Result<Vec<LeaseId>> {
         let setup = self.context.setup;
         let Some(command) = setup.drill.etcd.as_ref().and_then(|options| options.setup.as_ref()) else {
             return Ok(Vec::new());
@@ -60,7 +60,8 @@ impl PairRound<'_> {
         // Both copies expect its files in their own directory.
         let destination = setup.work_of(&self.name(SECOND));
         let copy_files = format!(r#"cp -RP --preserve=mode "$PLAYDEAD_WORK/." {}"#, shlex::try_quote(&destination)?);
-        self.copies[FIRST].set_up(&copy_files, timeout, self.context.cancel)?;
+        let copied = self.copies[FIRST].set_up(&copy_files, timeout, self.context.cancel);
+        copied.context("cannot copy the files in $PLAYDEAD_WORK to the second copy")?;
         Ok(History::of(self.etcd)?.leases()?.into_iter().map(|lease| lease.id).collect())
     }
 
@@ -116,7 +117,7 @@ impl PairRound<'_> {
     }
 
     fn require_sound_start(&self) -> Result<()> {
-        ensure!(self.journal.lock().overlaps().is_empty(), both_lead());
+        ensure!(self.journal.lock().two_leader_spans().is_empty(), both_lead());
         match self.describe_exits(FIRST).or_else(|| self.describe_exits(SECOND)) {
             Some(exits) => bail!(exits),
             None => Ok(()),
@@ -127,8 +128,10 @@ impl PairRound<'_> {
     fn describe_exits(&self, copy: usize) -> Option<String> {
         let recording = self.journal.lock();
         let exits = &recording.copies[copy].exits;
-        let first = exits.first().filter(|_| exits.len() >= MAX_EXITS)?;
-        Some(format!("{} does not stay up without a fault: it {first}", self.name(copy)))
+        if exits.len() < MAX_EXITS {
+            return None;
+        }
+        Some(format!("{} does not stay up without a fault: it {}", self.name(copy), exits[0]))
     }
 
     fn last_no(&self, copy: usize) -> String {

@@ -20,8 +20,6 @@ use crate::inject::{Sockets, Verdict, apply_flap};
 use crate::ops::{Injection, Subject, TargetSelector};
 use crate::recorded_run::apply_to_nodes;
 
-/// Vault can take, lose and retake its lock within 3 s.
-const HOLD_AFTER_TAKEOVER: Duration = Duration::from_secs(4);
 /// An outage lasts this much longer than the TTLs that it must exceed.
 const BEYOND_TTL: Duration = Duration::from_secs(5);
 /// After the heal, the pair is watched for this much longer than the TTL. A second leader can appear that late.
@@ -73,7 +71,7 @@ impl PairRound<'_> {
     fn freeze(&mut self, leader: usize) -> Result<()> {
         let start = self.journal.now();
         self.journal.lock().fault.start = start;
-        self.journal.lock().copies[leader].begin_absence(start, true);
+        self.journal.lock().copies[leader].begin_freeze(start);
         self.copies[leader].set_frozen(true)?;
         self.record_action(leader, Verb::Pause.name());
         self.phase(&format!("{} is frozen", self.name(leader)));
@@ -88,7 +86,9 @@ impl PairRound<'_> {
     }
 
     fn hold_until_takeover(&mut self) -> Result<()> {
-        if self.await_leader()? { self.watch_for(HOLD_AFTER_TAKEOVER) } else { Ok(()) }
+        self.await_leader()?;
+        // A slow check of the former leader may not have overlapped the new term yet.
+        self.watch_for(Duration::ZERO)
     }
 
     fn cut_off_standby(&mut self, standby: usize, time: Duration) -> Result<()> {
@@ -169,7 +169,9 @@ impl PairRound<'_> {
     fn await_cluster(&mut self, is_wanted: fn(&Snapshot) -> bool) -> Result<()> {
         let etcd = self.etcd;
         let timeout = self.context.setup.drill.limits.timeout;
-        let snapshot = self.while_polling(|| poll_health(timeout, || etcd.check_health(), is_wanted))?;
+        let cancel = self.context.cancel;
+        let is_over = |snapshot: &Snapshot| is_wanted(snapshot) || cancel.is_cancelled();
+        let snapshot = self.while_polling(|| poll_health(timeout, || etcd.check_health(), is_over))?;
         if !is_wanted(&snapshot) {
             self.journal.lock().unhealthy_cluster = Some(snapshot.summary());
         }
@@ -178,10 +180,13 @@ impl PairRound<'_> {
 
     /// Kills the leader, and starts it again after the takeover. Returns false if a step could not run.
     fn replace_leader(&mut self) -> Result<bool> {
+        if !self.await_leader()? {
+            return Ok(false);
+        }
         let Some(leader) = self.await_ready_pair()? else { return Ok(false) };
         let now = self.journal.now();
         self.journal.lock().kill.start = now;
-        self.journal.lock().copies[leader].begin_absence(now, false);
+        self.journal.lock().copies[leader].begin_downtime(now);
         self.copies[leader].kill()?;
         self.record_action(leader, Verb::Kill.name());
         self.phase(&format!("killed the leader {}; waiting for the takeover", self.name(leader)));

@@ -38,13 +38,12 @@ impl PairRound<'_> {
         let now = self.journal.now();
         if let Some(exit) = self.copies[copy].take_exit()? {
             let recorded = &mut self.journal.lock().copies[copy];
-            recorded.begin_absence(now, false);
+            recorded.begin_downtime(now);
             recorded.exits.push(exit);
             self.restarts[copy] = Some(Instant::now() + RESTART_PAUSE);
         }
 
-        let is_frozen = self.journal.lock().copies[copy].is_frozen();
-        if !is_frozen && self.restarts[copy].is_some_and(|time| Instant::now() >= time) {
+        if self.restarts[copy].is_some_and(|time| Instant::now() >= time) {
             self.start_copy(copy)?;
         }
         self.copies[copy].poll()
@@ -82,7 +81,7 @@ impl PairRound<'_> {
         Ok(())
     }
 
-    /// Waits until a copy that can reach a quorum leads. Returns false if that is overdue.
+    /// Waits until a copy that can reach a quorum leads steadily. Returns false if that is overdue.
     pub(super) fn await_leader(&mut self) -> Result<bool> {
         let start = self.journal.now();
         loop {
@@ -120,11 +119,10 @@ impl PairRound<'_> {
         let is_late = waited.length() > self.options.ready_within;
 
         let Some(leader) = recording.sole_leader_at(waited.end) else {
-            if recording.copies[0].leads_at(waited.end) {
-                return (!recording.overlaps().is_empty()).then_some(PairState::TwoLeaders);
+            if recording.both_lead_at(waited.end) {
+                return (!recording.two_leader_spans().is_empty()).then_some(PairState::TwoLeaders);
             }
-            // Before the failure there are no gaps.
-            let is_overdue = if recording.fault.start > start { is_late } else { recording.is_leader_overdue() };
+            let is_overdue = if recording.has_fault_begun() { recording.is_leader_overdue() } else { is_late };
             return is_overdue.then_some(PairState::NoLeader);
         };
         drop(recording);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-pub(crate) use self::pair::{PairMoment, PairOutcome, Stage};
+pub(crate) use self::pair::{GapCause, PairMoment, PairOutcome, Stage};
 use super::RoundResult::{self, Failed, Passed, Skipped, Untested};
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -226,6 +226,8 @@ pub(crate) enum Note {
     },
     HiddenV2Keys,
     TokenRejected,
+    /// This copy has exited, and drill has killed the rest of it.
+    LeftProcesses(String),
     /// For how long the frozen leader still said yes after it had resumed.
     LedAfterResume {
         copy: String,

@@ -12,7 +12,7 @@ pub(crate) enum PairOutcome {
     TookOver(Duration),
     /// For a failure that itself needs no takeover.
     TookOverAfterKill(Duration),
-    KeptLeader,
+    NoTakeover,
     /// `length` is the sum of all overlaps.
     TwoLeaders {
         when: PairMoment,
@@ -23,7 +23,7 @@ pub(crate) enum PairOutcome {
         length: Duration,
         ttl: Duration,
         limit: Duration,
-        has_only_timeouts: bool,
+        cause: GapCause,
     },
     NotRejoined {
         copy: String,
@@ -39,6 +39,15 @@ pub(crate) enum PairOutcome {
     NotAffected(String),
     /// The leadership changed just before the fault, or the round could not find one leader for its next step.
     Unsteady,
+}
+
+/// What the checks showed while there was no leader. It selects the hint, and never the result.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum GapCause {
+    NoTakeover,
+    /// A copy led, but for less than this.
+    ShortTerms(Duration),
+    Timeouts,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -62,7 +71,7 @@ pub(crate) enum Stage {
 impl PairOutcome {
     pub(super) fn result_and_code(&self) -> (RoundResult, &'static str) {
         match self {
-            Self::TookOver(_) | Self::TookOverAfterKill(_) | Self::KeptLeader => (Passed, "ok"),
+            Self::TookOver(_) | Self::TookOverAfterKill(_) | Self::NoTakeover => (Passed, "ok"),
             Self::TwoLeaders { .. } => (Failed, "two-leaders"),
             Self::NoLeader { .. } => (Failed, "no-leader"),
             Self::NotRejoined { .. } => (Failed, "not-rejoined"),
@@ -76,17 +85,17 @@ impl PairOutcome {
         match self {
             Self::TookOver(time) => summary(format!("takeover after {}", seconds(*time))),
             Self::TookOverAfterKill(time) => summary(format!("takeover {} after the kill", seconds(*time))),
-            Self::KeptLeader => summary("kept its leader"),
+            Self::NoTakeover => summary("no takeover"),
             Self::TwoLeaders { when, length } => summary("two leaders")
                 .reason(format!("both copies led for {}, starting {when}", seconds(*length)))
                 .hint(two_leaders_hint(when.stage)),
-            Self::NoLeader { when, length, ttl, limit, has_only_timeouts } => summary("no leader")
+            Self::NoLeader { when, length, ttl, limit, cause } => summary("no leader")
                 .reason(format!(
                     "no copy with access to a quorum led for {}, starting {when} (limit: TTL {ttl:?} plus --max-gap \
                      {limit:?})",
                     seconds(*length)
                 ))
-                .hint(no_leader_hint(*has_only_timeouts)),
+                .hint(no_leader_hint(*cause)),
             Self::NotRejoined { copy, when, length, reason } => summary("did not rejoin")
                 .reason(format!("{copy} was not ready for {}, starting {when}: {reason}", seconds(*length)))
                 .hint("the copy must become a standby again; if it only needs more time, increase --ready-within"),
@@ -115,12 +124,15 @@ fn two_leaders_hint(stage: Stage) -> &'static str {
     }
 }
 
-fn no_leader_hint(has_only_timeouts: bool) -> &'static str {
-    if has_only_timeouts {
-        return "every run of --leads timed out; use a check that finishes within 3s";
+fn no_leader_hint(cause: GapCause) -> String {
+    match cause {
+        GapCause::NoTakeover => "keep campaigning after an error, with a new lease if the old one has expired; if the takeover is only slow, \
+     increase --max-gap".into(),
+        GapCause::ShortTerms(least) => {
+            format!("a copy took over, but never led for {least:?} in a row; look for an error just after its promotion")
+        }
+        GapCause::Timeouts => "every run of --leads timed out; use a check that finishes within 3s".into(),
     }
-    "keep campaigning after an error, with a new lease if the old one has expired; if the takeover is only slow, \
-     increase --max-gap"
 }
 
 impl fmt::Display for PairMoment {

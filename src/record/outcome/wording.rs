@@ -211,6 +211,11 @@ impl fmt::Display for Note {
                  revision, so that a former leader's writes are rejected",
                 seconds(*length)
             ),
+            Self::LeftProcesses(copy) => write!(
+                f,
+                "{copy} exited and left processes running, which drill killed; if your supervisor does not kill them, \
+                 run that supervisor in the start script"
+            ),
             Self::TokenRejected => f.write_str("etcd rejected the service's token; log in again after that error"),
             Self::HiddenV2Keys => {
                 f.write_str("drill cannot count or expire v2 keys whose path has a name that starts with _")

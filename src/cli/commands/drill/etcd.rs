@@ -44,7 +44,7 @@ enum Source<'a> {
 
 pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, json: bool) -> Result<ExitCode> {
     let source = choose_source(selection, args, &drill)?;
-    args.lab.check_forwards()?;
+    args.lab.check()?;
     let plans = args.plans(source == Source::PrivateLab)?;
     let pair = args.pair_options()?;
     let container = find_container(args, &drill, source, &plans)?;

@@ -93,7 +93,7 @@ impl EtcdSummary {
             names.extend(PairFailure::ALL.map(PairFailure::name).into_iter().filter(|name| !has_run(name)));
         }
         if self.options.plans.is_empty() {
-            names.push("the rounds with one copy (--request)");
+            names.push("the rounds with one copy");
             return names;
         }
 

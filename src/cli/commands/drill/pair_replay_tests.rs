@@ -52,5 +52,5 @@ fn each_round_fails_for_a_defect_of_the_example_agent() {
 #[test]
 fn real_programs_elect_two_leaders() {
     replay("etcdctl-lock", "leader-cut-off:two-leaders leader-frozen:two-leaders both-alone:two-leaders");
-    replay("node-etcd3", "leader-cut-off:two-leaders both-alone:two-leaders");
+    replay("node-etcd3", "leader-cut-off:two-leaders");
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::record::{CopyReport, PairRound, RoundReport, line};
+use crate::record::{CopyReport, PairReport, RoundReport, line};
 use crate::render::table;
 
 /// A longer time in which neither strip changes is folded.
@@ -29,7 +29,7 @@ pub(super) fn table(cluster: &str, rounds: &[&RoundReport], limit: Duration) -> 
     )
 }
 
-fn remarks(pair: &PairRound) -> String {
+fn remarks(pair: &PairReport) -> String {
     let mut remarks = pair.describe_times();
     if pair.is_step_down_unseen {
         remarks.push(format!("stepping down of {} not seen", pair.leader));

@@ -12,11 +12,11 @@ mod tests;
 use std::time::Duration;
 
 pub(crate) use self::recording::PairRecording;
-use self::recording::RESUME_GRACE;
 pub(in crate::drill) use self::recording::{Answer, Check, CopyRecording, NotReady, Span, other};
+use self::recording::{MIN_TERM, RESUME_GRACE};
 use crate::drill::spec::PairFailure;
-use crate::record::outcome::{Note, Outcome, PairMoment, PairOutcome, Stage};
-use crate::record::{CopyReport, EtcdRound, PairRound, RoundReport};
+use crate::record::outcome::{GapCause, Note, Outcome, PairMoment, PairOutcome, Stage};
+use crate::record::{CopyReport, EtcdRound, PairReport, RoundReport};
 
 /// A longer pause of drill could hide two leaders.
 const MAX_PAUSE: Duration = Duration::from_secs(3);
@@ -30,11 +30,11 @@ impl PairRecording {
             let name = copy.name.clone();
             copies.push(CopyReport { name, each_second, exits: copy.exits.clone(), last_messages: Vec::new() });
         }
-        let pair = PairRound {
+        let pair = PairReport {
             ttl_ms: ms(self.ttl),
             leader: self.name(self.leader),
             copies,
-            both_led_ms: ms(self.overlaps().into_iter().map(Span::length).sum()),
+            both_led_ms: ms(self.two_leader_spans().into_iter().map(Span::length).sum()),
             neither_led_ms: ms(self.vacancies().into_iter().map(Span::length).sum()),
             takeover_ms: self.takeover().map(ms),
             takeover_after_kill_ms: self.takeover_after_kill().map(ms),
@@ -62,7 +62,7 @@ impl PairRecording {
     }
 
     fn two_leaders(&self) -> Option<PairOutcome> {
-        let overlaps = self.overlaps();
+        let overlaps = self.two_leader_spans();
         Some(PairOutcome::TwoLeaders {
             when: self.moment(overlaps.first()?.start),
             length: overlaps.iter().map(|overlap| overlap.length()).sum(),
@@ -76,6 +76,9 @@ impl PairRecording {
         if !self.fault_problems.is_empty() {
             return Some(Outcome::Inconclusive { reasons: self.fault_problems.clone(), hint: None });
         }
+        if self.sole_leader_at(self.fault.start) != Some(self.leader) {
+            return Some(Outcome::Pair(PairOutcome::Unsteady));
+        }
         self.unhealthy_cluster.clone().map(Outcome::Unhealthy)
     }
 
@@ -88,14 +91,22 @@ impl PairRecording {
 
     fn no_leader(&self) -> Option<PairOutcome> {
         let gap = self.gaps().into_iter().find(|gap| gap.length() > self.gap_limit())?;
-        let mut checks = self.copies.iter().flat_map(|copy| &copy.checks).filter(|check| gap.contains(check.span));
         Some(PairOutcome::NoLeader {
             when: self.moment(gap.start),
             length: gap.length(),
             ttl: self.ttl,
             limit: self.limit,
-            has_only_timeouts: checks.all(|check| check.answer == Answer::Timeout),
+            cause: self.cause_of(gap),
         })
+    }
+
+    fn cause_of(&self, gap: Span) -> GapCause {
+        let mut terms = self.copies.iter().flat_map(CopyRecording::leading_spans);
+        if terms.any(|term| gap.contains(term) && term.length() < MIN_TERM) {
+            return GapCause::ShortTerms(MIN_TERM);
+        }
+        let mut checks = self.copies.iter().flat_map(|copy| &copy.checks).filter(|check| gap.contains(check.span));
+        if checks.all(|check| check.answer == Answer::Timeout) { GapCause::Timeouts } else { GapCause::NoTakeover }
     }
 
     fn not_rejoined(&self) -> Option<PairOutcome> {
@@ -113,8 +124,7 @@ impl PairRecording {
             let victim = if self.failure == PairFailure::StandbyCutOff { other(self.leader) } else { self.leader };
             return Some(PairOutcome::NotAffected(self.name(victim)));
         }
-        let has_hit_wrong_copy = self.sole_leader_at(self.fault.start) != Some(self.leader);
-        (has_hit_wrong_copy || !self.is_complete).then_some(PairOutcome::Unsteady)
+        (!self.is_complete).then_some(PairOutcome::Unsteady)
     }
 
     fn pass(&self) -> PairOutcome {
@@ -125,16 +135,14 @@ impl PairRecording {
             PairFailure::StandbyCutOff | PairFailure::BothAlone => {
                 self.takeover_after_kill().map_or(PairOutcome::Unsteady, PairOutcome::TookOverAfterKill)
             }
-            PairFailure::LeaderBlips => PairOutcome::KeptLeader,
+            PairFailure::LeaderBlips => PairOutcome::NoTakeover,
         }
     }
 
-    /// From the start of the failure to the first yes of the standby, unless that follows the kill.
+    /// From the start of the failure until the standby led, unless that follows the kill.
     fn takeover(&self) -> Option<Duration> {
-        let standby = &self.copies[other(self.leader)];
-        let before_kill = self.fault.start..self.kill.start;
-        let mut checks = standby.checks.iter().filter(|check| before_kill.contains(&check.span.end));
-        checks.find(|check| standby.says_yes(check))?.span.end.checked_sub(self.fault.start)
+        let first = *self.times_as_leader(other(self.leader)).first()?;
+        (first < self.kill.start).then(|| first.saturating_sub(self.fault.start))
     }
 
     fn takeover_after_kill(&self) -> Option<Duration> {
@@ -165,16 +173,25 @@ impl PairRecording {
     fn is_step_down_unseen(&self) -> bool {
         let leader = &self.copies[self.leader];
         let has_exited = leader.absences.iter().any(|absence| absence.span.overlaps(self.fault));
-        let mut under_fault = leader.checks.iter().filter(|check| self.fault.contains(check.span));
-        let ends_with_timeout = under_fault.clone().next_back().is_some_and(|check| check.answer == Answer::Timeout);
-        let has_said_no =
-            under_fault.rfind(|check| check.answer != Answer::Timeout).is_some_and(|check| check.answer == Answer::No);
-        self.failure == PairFailure::LeaderCutOff && ends_with_timeout && !has_said_no && !has_exited
+        if self.failure != PairFailure::LeaderCutOff || has_exited {
+            return false;
+        }
+
+        let mut has_timed_out = false;
+        for check in leader.checks.iter().rev().filter(|check| self.fault.contains(check.span)) {
+            match check.answer {
+                Answer::Timeout => has_timed_out = true,
+                Answer::No => return false,
+                Answer::Yes => break,
+            }
+        }
+        has_timed_out
     }
 
     /// Advises fencing for a resumed leader that has stepped down, but not at once.
     fn notes(&self) -> Vec<Note> {
-        if self.failure != PairFailure::LeaderFrozen || self.takeover().is_none() || !self.overlaps().is_empty() {
+        if self.failure != PairFailure::LeaderFrozen || self.takeover().is_none() || !self.two_leader_spans().is_empty()
+        {
             return Vec::new();
         }
         let leader = &self.copies[self.leader];

@@ -13,6 +13,9 @@ use crate::drill::spec::PairFailure;
 pub(super) const RESUME_GRACE: Duration = Duration::from_secs(5);
 /// A marker file outlives a kill, so a start script gets this long to remove it.
 const START_GRACE: Duration = Duration::from_secs(1);
+/// A copy has taken over only if it then leads for this long. One that crashes or resigns after each promotion would
+/// otherwise end every gap. Vault can take, lose and retake its lock within 3 s.
+pub(super) const MIN_TERM: Duration = Duration::from_secs(4);
 /// The time of something that has not happened yet.
 const NEVER: Duration = Duration::MAX;
 
@@ -35,7 +38,7 @@ pub(crate) struct PairRecording {
     /// From the kill of the leader, with which most rounds end, until drill has started that copy again.
     pub(in crate::drill) kill: Span,
     pub(in crate::drill) not_ready: Option<NotReady>,
-    /// The state of the cluster, if it was unhealthy at the end.
+    /// The state of the cluster, if it has not recovered from a restart or was unhealthy at the end.
     pub(in crate::drill) unhealthy_cluster: Option<String>,
     /// The longest time in which drill could neither start nor end a check.
     pub(in crate::drill) longest_pause: Duration,
@@ -87,6 +90,7 @@ pub(in crate::drill) struct Span {
 }
 
 impl Default for Span {
+    /// A span that has not begun.
     fn default() -> Self {
         Self::starting_at(NEVER)
     }
@@ -121,13 +125,17 @@ impl Absence {
 impl CopyRecording {
     pub(in crate::drill) fn new(name: String) -> Self {
         let mut copy = Self { name, ..Self::default() };
-        copy.begin_absence(Duration::ZERO, false);
+        copy.begin_downtime(Duration::ZERO);
         copy
     }
 
-    pub(in crate::drill) fn begin_absence(&mut self, now: Duration, is_freeze: bool) {
+    pub(in crate::drill) fn begin_downtime(&mut self, now: Duration) {
         self.end_absence(now);
-        self.absences.push(Absence { span: Span::starting_at(now), is_freeze });
+        self.absences.push(Absence { span: Span::starting_at(now), is_freeze: false });
+    }
+
+    pub(in crate::drill) fn begin_freeze(&mut self, now: Duration) {
+        self.absences.push(Absence { span: Span::starting_at(now), is_freeze: true });
     }
 
     pub(in crate::drill) fn end_absence(&mut self, now: Duration) {
@@ -138,10 +146,6 @@ impl CopyRecording {
 
     pub(in crate::drill) fn is_absent(&self) -> bool {
         self.absences.last().is_some_and(|absence| absence.span.end == NEVER)
-    }
-
-    pub(in crate::drill) fn is_frozen(&self) -> bool {
-        self.absences.last().is_some_and(|absence| absence.is_freeze && absence.span.end == NEVER)
     }
 
     fn counts(&self, check: &Check) -> bool {
@@ -197,7 +201,7 @@ pub(in crate::drill) fn other(copy: usize) -> usize {
 
 impl PairRecording {
     /// The times in which both copies have certainly led, in order.
-    pub(in crate::drill) fn overlaps(&self) -> Vec<Span> {
+    pub(in crate::drill) fn two_leader_spans(&self) -> Vec<Span> {
         let second_runs = self.copies[1].yes_runs();
         let mut overlaps = Vec::new();
         for first in self.copies[0].yes_runs() {
@@ -210,6 +214,14 @@ impl PairRecording {
             }
         }
         overlaps
+    }
+
+    pub(in crate::drill) fn has_fault_begun(&self) -> bool {
+        self.fault.start <= self.end
+    }
+
+    pub(in crate::drill) fn both_lead_at(&self, time: Duration) -> bool {
+        self.copies.iter().all(|copy| copy.leads_at(time))
     }
 
     /// The copy that leads at `time`, if the other does not.
@@ -227,16 +239,22 @@ impl PairRecording {
         is_victim && self.fault.overlaps(span)
     }
 
-    /// The times since the start of the failure at which a copy that could reach a quorum has said yes, in order.
-    fn times_with_leader(&self) -> Vec<Duration> {
-        let mut times = Vec::new();
-        for (index, copy) in self.copies.iter().enumerate() {
-            for check in copy.checks.iter().filter(|check| check.span.end > self.fault.start) {
-                if copy.says_yes(check) && !self.is_cut_off(index, check.span) {
-                    times.push(check.span.end);
-                }
-            }
+    /// When the copy has said yes in a steady term while it could reach a quorum, since the start of the failure.
+    pub(super) fn times_as_leader(&self, copy: usize) -> Vec<Duration> {
+        let mut runs = self.copies[copy].yes_runs();
+        // A sound leader may step down for each blip.
+        if self.failure != PairFailure::LeaderBlips {
+            runs.retain(|run| span_of(run).length() >= MIN_TERM);
         }
+
+        let mut spans: Vec<_> = runs.into_iter().flatten().map(|check| check.span).collect();
+        spans.retain(|span| span.end > self.fault.start && !self.is_cut_off(copy, *span));
+        spans.into_iter().map(|span| span.end).collect()
+    }
+
+    /// The same for both copies, in order.
+    fn times_with_leader(&self) -> Vec<Duration> {
+        let mut times = [self.times_as_leader(0), self.times_as_leader(1)].concat();
         times.sort();
         times
     }
@@ -261,8 +279,10 @@ impl PairRecording {
         self.ttl + self.limit
     }
 
-    /// Whether the open gap has failed the round.
+    /// Whether the open gap has failed the round. A term that has just begun may still end that gap in time.
     pub(in crate::drill) fn is_leader_overdue(&self) -> bool {
-        self.gaps().last().is_some_and(|gap| gap.length() > self.gap_limit())
+        let now = Span { start: self.end, end: self.end };
+        let has_candidate = (0..2).any(|copy| self.copies[copy].leads_at(self.end) && !self.is_cut_off(copy, now));
+        !has_candidate && self.gaps().last().is_some_and(|gap| gap.length() > self.gap_limit())
     }
 }

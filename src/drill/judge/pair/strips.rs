@@ -5,13 +5,17 @@ use std::time::Duration;
 use super::recording::{Answer, CopyRecording, PairRecording, Span};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// How much of the time before the failure is drawn.
-const LEAD: Duration = Duration::from_secs(3);
+const SHOWN_BEFORE_FAULT: Duration = Duration::from_secs(3);
 
 impl PairRecording {
     /// One character for each second, and `|` for the start and the end of the failure and for the kill.
     pub(super) fn strips(&self) -> [String; 2] {
-        let mut bounds = vec![self.fault.start.saturating_sub(LEAD), self.fault.start, self.fault.end, self.kill.start];
+        let mut bounds = vec![
+            self.fault.start.saturating_sub(SHOWN_BEFORE_FAULT),
+            self.fault.start,
+            self.fault.end,
+            self.kill.start,
+        ];
         bounds.retain(|time| *time <= self.end);
         bounds.push(self.end);
 
@@ -38,8 +42,9 @@ fn symbol_at(copy: &CopyRecording, time: Duration) -> char {
     if copy.absences.iter().any(|absence| absence.span.contains(instant)) {
         return '-';
     }
-    let latest = copy.checks.iter().rfind(|check| check.span.start <= time);
-    match latest.map(|check| check.answer) {
+    // The previous check can be from before a kill, so the time between two checks belongs to the later one.
+    let current = copy.checks.iter().find(|check| check.span.end >= time).or(copy.checks.last());
+    match current.map(|check| check.answer) {
         Some(Answer::Yes) => 'L',
         Some(Answer::No) => '.',
         Some(Answer::Timeout) | None => '?',

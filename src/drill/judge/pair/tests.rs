@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::recording::{Answer, Check, CopyRecording, NotReady, PairRecording, Span};
 use crate::drill::spec::PairFailure::{self, BothAlone, LeaderBlips, LeaderCutOff, LeaderFrozen, StandbyCutOff};
-use crate::record::PairRound;
+use crate::record::PairReport;
 
 /// The first checks of a copy do not count, so the drawings begin here.
 const START: u64 = 10;
@@ -27,7 +27,7 @@ fn round(failure: PairFailure, strips: [&str; 2]) -> PairRecording {
     }
 
     let copies = [("copy1", strips[0]), ("copy2", strips[1])].map(|(name, strip)| draw_copy(name, strip));
-    let kill = copies.iter().flat_map(|copy| &copy.absences).find(|absence| absence.span.start == bounds[2]);
+    let kill = copies.iter().flat_map(|copy| &copy.absences).find(|absence| Some(&absence.span.start) == bounds.get(2));
     PairRecording {
         failure,
         ttl: ms(3000),
@@ -52,8 +52,10 @@ fn draw_copy(name: &str, strip: &str) -> CopyRecording {
             '.' => Answer::No,
             '?' => Answer::Timeout,
             _ => {
-                if !copy.is_absent() {
-                    copy.begin_absence(ms(start), symbol == '*');
+                match symbol {
+                    _ if copy.is_absent() => {}
+                    '*' => copy.begin_freeze(ms(start)),
+                    _ => copy.begin_downtime(ms(start)),
                 }
                 continue;
             }
@@ -68,7 +70,7 @@ fn code(round: &PairRecording) -> &'static str {
     round.outcome().code()
 }
 
-fn details(round: &PairRecording) -> PairRound {
+fn details(round: &PairRecording) -> PairReport {
     round.judge().pair().unwrap().clone()
 }
 
@@ -80,35 +82,49 @@ fn sound() -> PairRecording {
 fn each_rule_fails_its_round_and_spares_the_nearest_sound_one() {
     #[rustfmt::skip]
     let cases = [
-        ("ok",                LeaderCutOff,  ["LL|LLL...|...|...LLL",        "..|...LLL|LLL|---..."]),
-        ("two-leaders",       LeaderCutOff,  ["LL|LLLL..|...|...LLL",        "..|...LLL|LLL|---..."]),
-        ("two-leaders",       LeaderCutOff,  ["LL|LLL???|L..|...LLL",        "..|...LLL|LLL|---..."]),
+        ("ok",                LeaderCutOff,  ["LL|LLL...|...|..LLLLL",          "..|...LLL|LLL|---...."]),
+        ("two-leaders",       LeaderCutOff,  ["LL|LLLL..|...|..LLLLL",          "..|...LLL|LLL|---...."]),
+        ("two-leaders",       LeaderCutOff,  ["LL|LLL???|L..|..LLLLL",          "..|...LLL|LLL|---...."]),
         // A leader without a quorum does not fill the gap.
-        ("ok",                LeaderCutOff,  ["LL|LLLL..|...|...LLL",        "..|....LL|LLL|---..."]),
-        ("no-leader",         LeaderCutOff,  ["LL|LLLLLL|LLL|---...",        "..|......|...|...LLL"]),
-        ("no-leader",         LeaderCutOff,  ["LL|......|......|...LLL",     "..|...LLL|.....L|---..."]),
-        ("no-leader",         LeaderCutOff,  ["LL|......|...|......",        "..|...LLL|LLL|------"]),
-        ("no-leader",         LeaderCutOff,  ["LL|......|...|...L......",    "..|...LLL|LLL|----......"]),
-        ("ok",                LeaderFrozen,  ["LL|******|LLLLL..|...LLL",    "..|...LLL|LLLLLLL|---..."]),
-        ("two-leaders",       LeaderFrozen,  ["LL|******|LLLLLL.|...LLL",    "..|...LLL|LLLLLLL|---..."]),
-        ("no-leader",         LeaderFrozen,  ["LL|******|LLLLLLL|---...",    "..|......|.......|...LLL"]),
+        ("ok",                LeaderCutOff,  ["LL|LLLL..|...|..LLLLL",          "..|....LL|LLL|---...."]),
+        ("no-leader",         LeaderCutOff,  ["LL|LLLLLL|LLL|---....",          "..|......|...|..LLLLL"]),
+        ("no-leader",         LeaderCutOff,  ["LL|........|..........|..LLLLL", "..|...LLLLL|.....LLLLL|---...."]),
+        ("no-leader",         LeaderCutOff,  ["LL|......|...|......",           "..|...LLL|LLL|------"]),
+        ("no-leader",         LeaderCutOff,  ["LL|......|...|..LLLLL......",    "..|...LLL|LLL|----........."]),
+        // The standby gives up after each promotion.
+        ("no-leader",         LeaderCutOff,  ["LL|..........|LLLLL|---....",    "..|..LL-.LL-.|.....|..LLLLL"]),
+        ("ok",                LeaderCutOff,  ["LL|.........|...|..LLLLL",       "..|..L.LLLLL|LLL|---...."]),
+        ("ok",                LeaderFrozen,  ["LL|******|LLLLL..|..LLLLL",      "..|...LLL|LLLLLLL|---...."]),
+        ("two-leaders",       LeaderFrozen,  ["LL|******|LLLLLL.|..LLLLL",      "..|...LLL|LLLLLLL|---...."]),
+        ("no-leader",         LeaderFrozen,  ["LL|******|LLLLLLL|---....",      "..|......|.......|..LLLLL"]),
         // A marker file is removed just after the start.
-        ("ok",                StandbyCutOff, ["LL|LLLLLL|LLL|---L...",       "..|......|...|...LLLL"]),
-        ("two-leaders",       StandbyCutOff, ["LL|LLLLLL|LLL|---LL..",       "..|......|...|...LLLL"]),
-        ("two-leaders",       StandbyCutOff, ["LL|LLLLLL|LLL|---...",        "..|....LL|...|...LLL"]),
-        ("no-leader",         StandbyCutOff, ["LL|L.....|..L|---...",        "..|......|...|...LLL"]),
+        ("ok",                StandbyCutOff, ["LL|LLLLLL|LLL|---L...",          "..|......|...|..LLLLL"]),
+        ("two-leaders",       StandbyCutOff, ["LL|LLLLLL|LLL|---LL..",          "..|......|...|..LLLLL"]),
+        ("two-leaders",       StandbyCutOff, ["LL|LLLLLL|LLL|---....",          "..|....LL|...|..LLLLL"]),
+        ("no-leader",         StandbyCutOff, ["LL|LLL...|...LLLLL|---....",     "..|......|........|..LLLLL"]),
         // Only the time after the return of the quorum counts.
-        ("ok",                BothAlone,     ["LL|L..........|....L|---...", "..|...........|.....|...LLL"]),
-        ("no-leader",         BothAlone,     ["LL|LLLLLLLLLLL|.....L|---..", "..|...........|......|...LL"]),
-        ("two-leaders",       BothAlone,     ["LL|L....L.....|....L|---...", "..|.....L.....|.....|...LLL"]),
-        ("ok",                LeaderBlips,   ["LL|LL..LL|LLL",               "..|......|..."]),
-        ("needless-takeover", LeaderBlips,   ["LL|LLL...|...",               "..|....LL|LLL"]),
-        ("needless-takeover", LeaderBlips,   ["LL|LLLLLL|...",               "..|......|..L"]),
-        ("no-leader",         LeaderBlips,   ["LL|LLL...|...",               "..|......|..."]),
-        ("unsteady",          LeaderCutOff,  ["L.|......|...|...LLL",        ".L|LLLLLL|LLL|---..."]),
+        ("ok",                BothAlone,     ["LL|L.......|....LLLLL|---....",  "..|........|.........|..LLLLL"]),
+        ("no-leader",         BothAlone,     ["LL|LLLLLLLL|.....LLLLL|---....", "..|........|..........|..LLLLL"]),
+        ("two-leaders",       BothAlone,     ["LL|L....L..|LLLLL|---....",      "..|.....L..|.....|..LLLLL"]),
+        ("ok",                LeaderBlips,   ["LL|LL.LL.LL.LL.|LLL",            "..|............|..."]),
+        ("needless-takeover", LeaderBlips,   ["LL|LLL...|...",                  "..|....LL|LLL"]),
+        ("needless-takeover", LeaderBlips,   ["LL|LLLLLL|...",                  "..|......|..L"]),
+        ("no-leader",         LeaderBlips,   ["LL|LLL...|...",                  "..|......|..."]),
+        ("unsteady",          LeaderBlips,   ["L.|......|...",                  ".L|LLLLLL|LLL"]),
+        ("unsteady",          LeaderCutOff,  ["L.|......|...|..LLLLL",          ".L|LLLLLL|LLL|---...."]),
     ];
     for (expected, failure, strips) in cases {
         assert_eq!(code(&round(failure, strips)), expected, "{failure:?} {strips:#?}");
+    }
+}
+
+#[test]
+fn the_runner_gives_a_late_term_the_time_to_become_steady() {
+    for (standby, is_overdue) in
+        [("..|....|LL", false), ("..|....|L.", true), ("..|....|..", true), ("..|...|.", false)]
+    {
+        let leader = standby.replace('L', ".").replacen("..", "LL", 1);
+        assert_eq!(round(LeaderCutOff, [&leader, standby]).is_leader_overdue(), is_overdue, "{standby}");
     }
 }
 
@@ -127,7 +143,7 @@ fn two_leaders_need_a_whole_check_inside_an_unbroken_run() {
         for (first, second) in [(outer.clone(), vec![inner]), (vec![inner], outer.clone())] {
             let copies = [first, second].map(|checks| CopyRecording { checks, ..CopyRecording::default() });
             let recording = PairRecording { copies, ..PairRecording::default() };
-            assert_eq!(!recording.overlaps().is_empty(), is_overlap, "{outer:?} {inner:?}");
+            assert_eq!(!recording.two_leader_spans().is_empty(), is_overlap, "{outer:?} {inner:?}");
         }
     }
 }
@@ -159,7 +175,7 @@ fn a_pause_of_drill_excuses_a_gap_but_not_two_leaders() {
 #[test]
 fn a_cut_off_leader_that_stops_answering_passes_with_a_remark() {
     for (under_fault, is_unseen) in [("??????", true), ("L.L???", true), ("L.????", false), ("L--???", false)] {
-        let recording = round(LeaderCutOff, [&format!("LL|{under_fault}|...|...LLL"), "..|...LLL|LLL|---..."]);
+        let recording = round(LeaderCutOff, [&format!("LL|{under_fault}|...|..LLLLL"), "..|...LLL|LLL|---...."]);
         assert_eq!((code(&recording), details(&recording).is_step_down_unseen), ("ok", is_unseen), "{under_fault}");
     }
 }
@@ -167,14 +183,15 @@ fn a_cut_off_leader_that_stops_answering_passes_with_a_remark() {
 #[test]
 fn a_yes_just_after_the_freeze_advises_fencing() {
     for (after_resume, notes) in [("L......", 1), (".......", 0)] {
-        let recording = round(LeaderFrozen, [&format!("LL|******|{after_resume}|...LLL"), "..|...LLL|LLLLLLL|---..."]);
+        let recording =
+            round(LeaderFrozen, [&format!("LL|******|{after_resume}|..LLLLL"), "..|...LLL|LLLLLLL|---...."]);
         assert_eq!((code(&recording), recording.notes().len()), ("ok", notes));
     }
 }
 
 #[test]
 fn the_report_has_the_strips_and_the_times() {
-    let strips = ["LL|LLLLL.|...|..LLLL", "..|...LLL|LLL|---..."];
+    let strips = ["LLL|LLLLL.|...|..LLLLL", "...|...LLL|LLL|---...."];
     let pair = details(&round(LeaderCutOff, strips));
     assert_eq!([&pair.copies[0].each_second, &pair.copies[1].each_second], strips);
 

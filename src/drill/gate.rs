@@ -3,7 +3,7 @@
 //! The judges give the same result for the same evidence. What `--kinds`, `--strict` and `--accept` make of that result
 //! is decided here.
 
-use crate::record::outcome::{Note, Outcome};
+use crate::record::outcome::{Note, Outcome, PairOutcome};
 use crate::record::{RoundReport, RoundResult};
 
 #[derive(Debug, Clone, Default)]
@@ -28,6 +28,9 @@ impl Gate {
         }
         if self.is_strict && !self.allows_offline && has_passed_with_long_lease(&report) {
             report = report.with_outcome(Outcome::LongLease);
+        }
+        if self.is_strict && report.has_passed_without_step_down() {
+            report = report.with_outcome(Outcome::Pair(PairOutcome::StepDownUnseen));
         }
         report.accepted = self.accepts(&report);
         report

@@ -233,6 +233,10 @@ impl RoundReport {
         self.etcd.as_ref()?.pair.as_ref()
     }
 
+    pub(crate) fn has_passed_without_step_down(&self) -> bool {
+        self.result == RoundResult::Passed && self.pair().is_some_and(|pair| pair.is_step_down_unseen)
+    }
+
     /// Whether the round keeps the drill from passing.
     pub(crate) fn fails_drill(&self) -> bool {
         matches!(self.result, RoundResult::Failed | RoundResult::Untested) && !self.accepted

@@ -55,10 +55,14 @@ test_a_pair_that_proves_nothing_ends_the_drill() {
   says 'not connected to etcd'
   ends 1 playdead drill --etcd --leads "$first_leads" -- sh -c "$first_leads || { echo locked; exit 1; }; $poller"
   says 'copy2 does not stay up' locked
+  ends 1 playdead drill --etcd --leads "$first_leads && [ \$((\$(date +%s) % 3)) != 0 ]" --ttl 2s --timeout 5s -- sh -c "$poller"
+  says 'in a row without a fault'
 
   # etcd would never say yes for both.
   ends 1 playdead drill --etcd --setup 'etcdctl put leader copy1' --ttl 2s \
     --leads '[ "$(etcdctl get leader --print-value-only)" = "$PLAYDEAD_COPY" ]' -- sh -c "$poller"
+  says '--leads contacts etcd'
+  ends 1 playdead drill --etcd --leads './is-leader.sh && etcdctl get lock' -- ./agent.py
   says '--leads contacts etcd'
 
   ends 2 playdead drill --etcd --setup 'etcdctl lease grant 30' --leads "$first_leads" -- sh -c "$poller"

@@ -1,7 +1,8 @@
 //! Repeats `--leads` for one copy.
 //!
-//! etcd never names two leaders, so a check that asks etcd would pass every service. The run after the first yes is
-//! therefore observed, and ends the drill if it contacts a member. Observing every run would be too slow.
+//! etcd never names two leaders, so a check that asks etcd would pass every service. Two runs are therefore observed,
+//! and end the drill if they contact a member: the first, and the one after the first yes.
+//! Observing every run would be too slow.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -27,7 +28,7 @@ pub(in crate::drill) struct LeadsCheck {
     log: Arc<Mutex<Log>>,
     /// The last answer. The transcript has only the changes.
     last_answer: Option<Answer>,
-    has_been_observed: bool,
+    has_said_yes: bool,
 }
 
 impl LeadsCheck {
@@ -38,10 +39,11 @@ impl LeadsCheck {
         copy: &ServiceCopy,
     ) -> Result<Self> {
         let options = copy.container_options();
-        let launcher = on_own_thread("check", || launcher_on(context, host, scope_of_current_thread(), options))?;
+        let mut launcher = on_own_thread("check", || launcher_on(context, host, scope_of_current_thread(), options))?;
+        launcher.observes_checks = true;
         let mut command = RepeatedCommand::new(command, INTERVAL, TIMEOUT);
         command.start_at(Instant::now());
-        Ok(Self { command, launcher, log: Arc::clone(&copy.log), last_answer: None, has_been_observed: false })
+        Ok(Self { command, launcher, log: Arc::clone(&copy.log), last_answer: None, has_said_yes: false })
     }
 
     pub(in crate::drill) fn start_if_due(&mut self) -> Result<()> {
@@ -56,12 +58,11 @@ impl LeadsCheck {
         self.write_change(&run);
 
         if self.launcher.observes_checks {
-            self.launcher.observes_checks = false;
-            self.has_been_observed = true;
             self.refuse_use_of_etcd()?;
-        } else if run.failure.is_none() && !self.has_been_observed {
-            self.launcher.observes_checks = true;
         }
+        let is_first_yes = run.answer() == Answer::Yes && !self.has_said_yes;
+        self.has_said_yes |= is_first_yes;
+        self.launcher.observes_checks = is_first_yes;
         Ok(Some(run))
     }
 

@@ -10,7 +10,7 @@ use super::PairRound;
 use super::waits::PairState;
 use crate::drill::diagnosis::Symptoms;
 use crate::drill::etcd::{History, LeaseId};
-use crate::drill::judge::pair::{NotReady, other};
+use crate::drill::judge::pair::{CopyRecording, MIN_TERM, NotReady, other};
 use crate::error::Usage;
 
 const FIRST: usize = 0;
@@ -33,6 +33,7 @@ impl PairRound<'_> {
         self.await_first_pair()?;
         let ttl = self.find_ttl(&setup_leases)?;
         self.watch_for(BASELINE)?;
+        self.await_steady_term()?;
         let leader = self.await_first_pair()?;
 
         let mut recording = self.journal.lock();
@@ -116,6 +117,22 @@ impl PairRound<'_> {
         }
     }
 
+    /// A check that says yes only during each job would miss two leaders whose jobs alternate.
+    fn await_steady_term(&mut self) -> Result<()> {
+        let deadline = self.journal.now() + self.context.setup.drill.limits.timeout.max(MIN_TERM);
+        let has_steady_term = |copy: &CopyRecording| copy.leading_spans().iter().any(|term| term.length() >= MIN_TERM);
+        while !self.journal.lock().copies.iter().any(has_steady_term) {
+            self.require_sound_start()?;
+            ensure!(
+                self.journal.now() < deadline,
+                "no copy leads for {MIN_TERM:?} in a row without a fault; --leads must succeed for as long as the copy \
+                 is the leader, also between its jobs"
+            );
+            self.poll()?;
+        }
+        Ok(())
+    }
+
     fn require_sound_start(&self) -> Result<()> {
         ensure!(self.journal.lock().two_leader_spans().is_empty(), both_lead());
         match self.describe_exits(FIRST).or_else(|| self.describe_exits(SECOND)) {
@@ -131,7 +148,8 @@ impl PairRound<'_> {
         if exits.len() < MAX_EXITS {
             return None;
         }
-        Some(format!("{} does not stay up without a fault: it {}", self.name(copy), exits[0]))
+        let advice = if self.copies[copy].has_left_processes { "; a daemon must stay in the foreground" } else { "" };
+        Some(format!("{} does not stay up without a fault: it {}{advice}", self.name(copy), exits[0]))
     }
 
     fn last_no(&self, copy: usize) -> String {

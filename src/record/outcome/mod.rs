@@ -226,6 +226,8 @@ pub(crate) enum Note {
     },
     HiddenV2Keys,
     TokenRejected,
+    /// The checks of this cut-off leader have only timed out.
+    StepDownUnseen(String),
     /// This copy has exited, and drill has killed the rest of it.
     LeftProcesses(String),
     /// For how long the frozen leader still said yes after it had resumed.
@@ -255,8 +257,8 @@ impl Outcome {
 
     /// See [`RoundReport::is_due_to_client`](super::RoundReport::is_due_to_client).
     pub(super) fn is_due_to_client(&self) -> bool {
-        if let Self::Pair(_) = self {
-            return self.result() == Failed;
+        if let Self::Pair(outcome) = self {
+            return self.result() == Failed || *outcome == PairOutcome::StepDownUnseen;
         }
         matches!(
             self,

@@ -39,6 +39,8 @@ pub(crate) enum PairOutcome {
     NotAffected(String),
     /// The leadership changed just before the fault, or the round could not find one leader for its next step.
     Unsteady,
+    /// The round has passed without an answer from the cut-off leader. Only the gate gives this outcome.
+    StepDownUnseen,
 }
 
 /// What the checks showed while there was no leader. It selects the hint, and never the result.
@@ -78,6 +80,7 @@ impl PairOutcome {
             Self::NeedlessTakeover { .. } => (Failed, "needless-takeover"),
             Self::NotAffected(_) => (Untested, "not-affected"),
             Self::Unsteady => (Untested, "unsteady"),
+            Self::StepDownUnseen => (Untested, "step-down-unseen"),
         }
     }
 
@@ -105,6 +108,8 @@ impl PairOutcome {
             Self::NotAffected(copy) => summary("the failure did not affect the service")
                 .reason(format!("{copy} did not use etcd during the failure"))
                 .hint("if the service never uses etcd in that role, use --kinds to leave out this round"),
+            Self::StepDownUnseen => summary("the cut-off leader did not answer")
+                .reason("--strict requires evidence that the cut-off leader has stopped leading"),
             Self::Unsteady => summary("no steady leader")
                 .reason("the leader changed just before drill's next step, such as the fault or the kill")
                 .hint("run this round again with --kinds"),

@@ -216,6 +216,11 @@ impl fmt::Display for Note {
                 "{copy} exited and left processes running, which drill killed; if your supervisor does not kill them, \
                  run that supervisor in the start script"
             ),
+            Self::StepDownUnseen(copy) => write!(
+                f,
+                "--leads only timed out while {copy} was cut off, so {copy} may have kept working beside the new \
+                 leader; to test that, check the work itself, or a flag that the copy reads without etcd"
+            ),
             Self::TokenRejected => f.write_str("etcd rejected the service's token; log in again after that error"),
             Self::HiddenV2Keys => {
                 f.write_str("drill cannot count or expire v2 keys whose path has a name that starts with _")

@@ -12,8 +12,8 @@ mod tests;
 use std::time::Duration;
 
 pub(crate) use self::recording::PairRecording;
-pub(in crate::drill) use self::recording::{Answer, Check, CopyRecording, NotReady, Span, other};
-use self::recording::{MIN_TERM, RESUME_GRACE};
+use self::recording::RESUME_GRACE;
+pub(in crate::drill) use self::recording::{Answer, Check, CopyRecording, MIN_TERM, NotReady, Span, other};
 use crate::drill::spec::PairFailure;
 use crate::record::outcome::{GapCause, Note, Outcome, PairMoment, PairOutcome, Stage};
 use crate::record::{CopyReport, EtcdRound, PairReport, RoundReport};
@@ -22,6 +22,9 @@ use crate::record::{CopyReport, EtcdRound, PairReport, RoundReport};
 const MAX_PAUSE: Duration = Duration::from_secs(3);
 /// A shorter time in which neither copy said yes is only the pause between two checks.
 const MIN_VACANCY: Duration = Duration::from_millis(500);
+/// A no that takes this long, and this many times as long as usual, comes from a timeout inside the check or the service.
+const MIN_WAIT: Duration = Duration::from_millis(300);
+const WAIT_FACTOR: u32 = 3;
 
 impl PairRecording {
     pub(crate) fn judge(&self) -> RoundReport {
@@ -177,28 +180,46 @@ impl PairRecording {
             return false;
         }
 
+        let wait = MIN_WAIT.max(self.usual_check_time() * WAIT_FACTOR);
         let mut has_timed_out = false;
         for check in leader.checks.iter().rev().filter(|check| self.fault.contains(check.span)) {
             match check.answer {
-                Answer::Timeout => has_timed_out = true,
-                Answer::No => return false,
+                Answer::No if check.span.length() < wait => return false,
+                Answer::No | Answer::Timeout => has_timed_out = true,
                 Answer::Yes => break,
             }
         }
         has_timed_out
     }
 
-    /// Advises fencing for a resumed leader that has stepped down, but not at once.
+    /// The median of the leader's checks before the failure.
+    fn usual_check_time(&self) -> Duration {
+        let before = self.copies[self.leader].checks.iter().filter(|check| check.span.end <= self.fault.start);
+        let mut times: Vec<_> = before.map(|check| check.span.length()).collect();
+        times.sort();
+        times.get(times.len() / 2).copied().unwrap_or_default()
+    }
+
     fn notes(&self) -> Vec<Note> {
-        if self.failure != PairFailure::LeaderFrozen || self.takeover().is_none() || !self.two_leader_spans().is_empty()
-        {
+        if !self.two_leader_spans().is_empty() {
             return Vec::new();
+        }
+        let mut notes = Vec::from_iter(self.advise_fencing());
+        if self.is_step_down_unseen() {
+            notes.push(Note::StepDownUnseen(self.name(self.leader)));
+        }
+        notes
+    }
+
+    /// For a resumed leader that has stepped down, but not at once.
+    fn advise_fencing(&self) -> Option<Note> {
+        if self.failure != PairFailure::LeaderFrozen || self.takeover().is_none() {
+            return None;
         }
         let leader = &self.copies[self.leader];
         let grace = Span { start: self.fault.end, end: self.fault.end.saturating_add(RESUME_GRACE) };
-        let last_yes = leader.checks.iter().rfind(|check| check.answer == Answer::Yes && grace.overlaps(check.span));
-        let Some(last_yes) = last_yes else { return Vec::new() };
-        vec![Note::LedAfterResume { copy: leader.name.clone(), length: last_yes.span.end.saturating_sub(grace.start) }]
+        let last_yes = leader.checks.iter().rfind(|check| check.answer == Answer::Yes && grace.overlaps(check.span))?;
+        Some(Note::LedAfterResume { copy: leader.name.clone(), length: last_yes.span.end.saturating_sub(grace.start) })
     }
 
     /// Relates a time to the last step before it.

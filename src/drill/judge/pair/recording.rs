@@ -15,7 +15,7 @@ pub(super) const RESUME_GRACE: Duration = Duration::from_secs(5);
 const START_GRACE: Duration = Duration::from_secs(1);
 /// A copy has taken over only if it then leads for this long. One that crashes or resigns after each promotion would
 /// otherwise end every gap. Vault can take, lose and retake its lock within 3 s.
-pub(super) const MIN_TERM: Duration = Duration::from_secs(4);
+pub(in crate::drill) const MIN_TERM: Duration = Duration::from_secs(4);
 /// The time of something that has not happened yet.
 const NEVER: Duration = Duration::MAX;
 

@@ -181,6 +181,18 @@ fn a_cut_off_leader_that_stops_answering_passes_with_a_remark() {
 }
 
 #[test]
+fn a_check_with_its_own_timeout_does_not_show_a_step_down() {
+    for (length, is_unseen) in [(1000, true), (250, false)] {
+        let mut recording = round(LeaderCutOff, ["LL|??????|...|..LLLLL", "..|...LLL|LLL|---...."]);
+        for check in recording.copies[0].checks.iter_mut().filter(|check| check.answer == Answer::Timeout) {
+            check.answer = Answer::No;
+            check.span.end = check.span.start + ms(length);
+        }
+        assert_eq!((details(&recording).is_step_down_unseen, recording.notes().len()), (is_unseen, is_unseen.into()));
+    }
+}
+
+#[test]
 fn a_yes_just_after_the_freeze_advises_fencing() {
     for (after_resume, notes) in [("L......", 1), (".......", 0)] {
         let recording =

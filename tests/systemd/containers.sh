@@ -36,7 +36,24 @@ while /busybox sleep 0.5; do
   if get "${ETCD_ENDPOINTS%%,*}" || get "${ETCD_ENDPOINTS##*,}"; then echo ok; else echo down >&2; fi
 done
 END
-  tar -cf image.tar busybox service
+  # A candidate takes over when the leader's heartbeat has stopped.
+  cat >candidate <<'END'
+cd "$PLAYDEAD_SHARED"
+until /busybox wget -qO /dev/null "http://${ETCD_ENDPOINTS%%,*}/version"; do /busybox sleep 0.5; done
+while /busybox sleep 0.5; do
+  read -r now _ </proc/uptime
+  owner= seen=0
+  [ ! -e lock ] || read -r owner seen <lock || continue
+  if [ "$owner" = "$PLAYDEAD_COPY" ] || [ $((${now%.*} - seen)) -gt 8 ]; then
+    echo "$PLAYDEAD_COPY ${now%.*}" >lock
+    echo yes >"$PLAYDEAD_WORK/leads"
+  else
+    : >"$PLAYDEAD_WORK/leads"
+  fi
+done
+END
+  echo ': >"$PLAYDEAD_WORK/leads"; exec docker run $PLAYDEAD_CONTAINER_OPTIONS "$@"' >start-candidate
+  tar -cf image.tar busybox service candidate
 }
 
 # drill_image ENGINE [OPTION...]: the fault must reach both a running container and one that starts under it.
@@ -45,6 +62,13 @@ drill_image() {
     "$1" run --memory 64m --security-opt apparmor=unconfined localhost/service /busybox sh /service
   grep -E '^dead-process .* ok' <<<"$said" || fail "$said"
   grep -E '^start-member-down .* FAILED' <<<"$said" || fail "$said"
+  prints_nothing find /sys/fs/cgroup -name 'playdead*'
+}
+
+# The standby takes over only if the freeze and the kill reach the leader's slice.
+drill_pair() {
+  ends 0 as_user "$PLAYDEAD" drill --etcd --leads 'test -s "$PLAYDEAD_WORK/leads"' --ttl 9s --timeout 2m \
+    --kinds leader-frozen -- sh start-candidate --security-opt apparmor=unconfined localhost/service /busybox sh /candidate
   prints_nothing find /sys/fs/cgroup -name 'playdead*'
 }
 
@@ -57,6 +81,7 @@ docker_runs_an_image_in_a_slice() {
   [ "$(docker info --format '{{.CgroupDriver}}')" = systemd ]
   docker import image.tar localhost/service >/dev/null
   drill_image docker
+  drill_pair
   prints_nothing docker ps --all --quiet
   systemctl stop engine runtime
 }

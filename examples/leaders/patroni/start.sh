@@ -1,6 +1,7 @@
 #!/bin/sh -e
 # One node of a Patroni cluster. With pg_rewind, a former primary can become a replica.
 cd "$PLAYDEAD_WORK"
+# Patroni's defaults are 'ttl: 30, loop_wait: 10, retry_timeout: 10'.
 timeouts=${TIMEOUTS:-'ttl: 20, loop_wait: 5, retry_timeout: 5'}
 cat >patroni.yml <<END
 scope: test

@@ -290,7 +290,7 @@ Examples:
     ///
     /// With --etcd, drill needs no PEER. It starts a private cluster, and tests a service against the loss of a member,
     /// of the quorum and of all members. COMMAND may be `docker run IMAGE` or `podman run IMAGE`. In a start script,
-    /// write `docker run $PLAYDEAD_CONTAINER_OPTIONS IMAGE`. --leads tests the leader election of two copies.
+    /// write `docker run $PLAYDEAD_CONTAINER_OPTIONS IMAGE`.
     ///
     /// A long-running client prints a line per operation. By default, a line on stdout is a success and a line on
     /// stderr is an error. Its stdout is a terminal, so most programs flush each line. If it exits under a fault, it is

@@ -217,7 +217,7 @@ mod tests {
             ("docker run --restart=always app", "--allow-restart"),
             ("docker run --pull always app", "before the drill"),
             ("podman run --name app app", "--jobs"),
-            ("podman run --hostname app1 app", "this host's name"),
+            ("podman run --hostname app1 app", "sets the container's host name"),
             ("docker run --health-cmd true app", "count as the service"),
             ("sudo -E docker run app", "--privileged"),
             ("docker compose run app", "--container"),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::recording::{Answer, CopyRecording, PairRecording, Span};
+use super::recording::{Answer, Check, CopyRecording, PairRecording, Span};
 
 const SECOND: Duration = Duration::from_secs(1);
 const SHOWN_BEFORE_FAULT: Duration = Duration::from_secs(3);
@@ -42,11 +42,16 @@ fn symbol_at(copy: &CopyRecording, time: Duration) -> char {
     if copy.absences.iter().any(|absence| absence.span.contains(instant)) {
         return '-';
     }
-    // The previous check can be from before a kill, so the time between two checks belongs to the later one.
-    let current = copy.checks.iter().find(|check| check.span.end >= time).or(copy.checks.last());
-    match current.map(|check| check.answer) {
+
+    let is_undisturbed = |check: &&Check| !copy.absences.iter().any(|absence| absence.span.overlaps(check.span));
+    let nearest = copy.checks.iter().filter(is_undisturbed).min_by_key(|check| distance(check.span, time));
+    match nearest.map(|check| check.answer) {
         Some(Answer::Yes) => 'L',
         Some(Answer::No) => '.',
         Some(Answer::Timeout) | None => '?',
     }
+}
+
+fn distance(span: Span, time: Duration) -> Duration {
+    span.start.saturating_sub(time).max(time.saturating_sub(span.end))
 }

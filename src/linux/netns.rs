@@ -3,6 +3,7 @@
 //! Each thread has its own namespace. A namespace is always entered on a temporary thread that ends with the call, so
 //! no other code runs in the wrong one.
 
+use std::collections::HashSet;
 use std::fs::{File, Permissions};
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -291,7 +292,8 @@ impl NetNs {
         let copied = self.etc_copies.extract_if(.., |(name, _)| *name == "hosts").next().map(|(_, text)| text);
         let own = self.etc.as_ref().map(|etc| etc.join("hosts")).filter(|own| own.exists());
         let text = copied.or_else(|| std::fs::read(own.as_deref().unwrap_or(Path::new("/etc/hosts"))).ok());
-        self.etc_copies.push(("hosts", [lines.as_bytes(), &text.unwrap_or_default()].concat()));
+        let merged = merge_hosts(lines, &String::from_utf8_lossy(&text.unwrap_or_default()));
+        self.etc_copies.push(("hosts", merged.into_bytes()));
         self
     }
 
@@ -355,6 +357,27 @@ impl NetNs {
         names.sort();
         names
     }
+}
+
+/// Leaves out the lines of `file` that `added` repeats. glibc would return such an address twice, and a client that tries
+/// each address would then wait twice as long for a dead host.
+fn merge_hosts(added: &str, file: &str) -> String {
+    let known: HashSet<_> = added.lines().flat_map(host_entries).collect();
+    let mut merged = added.to_owned();
+    for line in file.split_inclusive('\n') {
+        let entries = host_entries(line);
+        if entries.is_empty() || !entries.iter().all(|entry| known.contains(entry)) {
+            merged.push_str(line);
+        }
+    }
+    merged
+}
+
+/// The address of a line of a hosts file with each of its names.
+fn host_entries(line: &str) -> Vec<[&str; 2]> {
+    let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
+    let Some(address) = words.next() else { return Vec::new() };
+    words.map(|name| [address, name]).collect()
 }
 
 /// Mounts each file of the directory over the file of the same name in `/etc`, if that exists.

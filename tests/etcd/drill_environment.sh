@@ -78,6 +78,19 @@ test_drill_says_why_a_service_does_not_start() {
   has_no_lab
 }
 
+# A client that tries each address would wait twice as long for a repeated one.
+test_a_members_name_has_each_address_once() {
+  local check='[ "$(getent ahosts etcd1 | grep -c STREAM)" = 2 ]'
+  playdead lab up --etcd 1
+  ends 0 playdead dead-host 10.77.0.99 --node agent --inside -- sh -c "$check"
+  echo "steps = [{ run = { node = 'agent', command = '$check' } }]" >scenario.toml
+  ends 0 playdead run scenario.toml
+  playdead lab down --purge
+
+  ends 1 playdead drill --etcd --etcd-host-names --setup "$check" --request false -- sh -c 'exit 77'
+  says 'exited with code 77'
+}
+
 test_a_lab_has_the_host_name_and_no_proxy() {
   playdead lab up --etcd 1
   export http_proxy=http://127.0.0.1:9 ALL_PROXY=http://127.0.0.1:9

@@ -1,11 +1,11 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 title="A Patroni primary that has lost etcd takes writes after its replica is promoted"
 cause="Patroni divides retry_timeout among the members, but waits that long for each address of a member's name. It
-  then asks each member for the member list, and waits again. With an IPv4 and an IPv6 address for each name, it demotes
-  the primary only after the leader key has expired. No watchdog is configured."
+  then asks each member for the member list, and waits again. With four addresses for each name, it demotes the
+  primary only after the leader key has expired. No watchdog is configured."
 fault="All members look like dead hosts to the primary, which also cannot reach its replica. A client on each node keeps
   inserting rows. The timeouts are Patroni's defaults."
-control="The same fault, but the members' names have only their IPv4 addresses."
+control="The same fault, but each member's name has only two addresses."
 observation="the old primary's last commit came"
 buggy="[0-9.]+ s after the new primary's first"
 correct="[0-9.]+ s before the new primary's first"

@@ -8,9 +8,9 @@ cd "$PLAYDEAD_WORK/$1"
 mount --bind "$LIBRARIES" libraries
 postgres=$(printf '%s\n' /usr/lib/postgresql/*/bin/postgres | sort --version-sort | tail -n 1)
 
-# Each member's name has an IPv4 and an IPv6 address, except in the control.
-if [ "$ROLE" = control ]; then
-  grep -v : /etc/hosts >hosts
+# Each member's name has an IPv4 and an IPv6 address. Listing both twice stands in for a name with four addresses.
+if [ "$ROLE" != control ]; then
+  sed '/ etcd/p' /etc/hosts >hosts
   mount --bind hosts /etc/hosts
 fi
 

@@ -43,9 +43,10 @@ until /busybox wget -qO /dev/null "http://${ETCD_ENDPOINTS%%,*}/version"; do /bu
 while /busybox sleep 0.5; do
   read -r now _ </proc/uptime
   owner= seen=0
-  [ ! -e lock ] || read -r owner seen <lock || continue
+  [ ! -e lock ] || read -r owner seen <lock
   if [ "$owner" = "$PLAYDEAD_COPY" ] || [ $((${now%.*} - seen)) -gt 8 ]; then
-    echo "$PLAYDEAD_COPY ${now%.*}" >lock
+    echo "$PLAYDEAD_COPY ${now%.*}" >"$PLAYDEAD_COPY"
+    /busybox mv "$PLAYDEAD_COPY" lock
     echo yes >"$PLAYDEAD_WORK/leads"
   else
     : >"$PLAYDEAD_WORK/leads"

@@ -218,7 +218,7 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
     #[arg(conflicts_with = "peers")]
     pub(crate) always: Option<String>,
-    /// Shell command that must succeed once the service has lost all members.
+    /// Shell command that must succeed once all members are lost.
     ///
     /// For example, check that a primary has stopped taking writes. It must succeed in all-refused, all-silent and
     /// long-outage, from the limit (15s, or --max-gap) until the heal. The service's lease should therefore be shorter
@@ -226,7 +226,7 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
     #[arg(conflicts_with = "peers", hide_short_help = true)]
     pub(crate) when_alone: Option<String>,
-    /// Container engine of a start script.
+    /// Engine of a start script's image.
     ///
     /// A script starts an image with `exec docker run $PLAYDEAD_CONTAINER_OPTIONS IMAGE`, without quotes. drill finds
     /// the engine by reading COMMAND and the script that it names. Use this option if the call is elsewhere, such as in

@@ -105,8 +105,8 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
     let jobs = drill.split();
     let mut summary = EtcdSummary { version: None, members: LabConditions::member_names(), options };
     if source == Source::PrivateLab {
-        summary.version = conditions.etcd_version()?;
         out::notes(&lab::remove_abandoned(WorkDirectory::of_command));
+        summary.version = conditions.etcd_version()?;
         drill::check_space_for_labs(jobs.len().max(drill.jobs.min(drill.pair_rounds().len())))?;
     }
     let tasks = jobs.iter().map(|job| move || connect(selection, args, job, source));

@@ -226,15 +226,20 @@ test_healing_releases_the_queued_packets_in_order() {
   done
 }
 
+# In KiB, without the pages of the program file, which vary with the page cache.
+peak_memory_of_holder() { awk '/VmHWM/ { peak = $2 } /RssFile/ { print peak - $2 }' /proc/$holder/status; }
+
 # tier: slow
 test_a_full_queue_reports_what_it_dropped() {
+  local idle
   namespaces here
   serve here
   slow here 127.0.0.1:7 --delay 10m
+  idle=$(peak_memory_of_holder)
   traffic here datagrams 127.0.0.1 2000 60000 0 >/run/replies &
   eventually grep -q sent /run/replies
-  # The queue holds 65,536 KiB. The pages of the program file vary with the build and the page cache.
-  [ "$(awk '/VmHWM/ { peak = $2 } /RssFile/ { print peak - $2 }' /proc/$holder/status)" -lt 68500 ]
+  # The queue holds 65,536 KiB. An idle holder's memory grows with the size of the program.
+  [ $(($(peak_memory_of_holder) - idle)) -lt 65536 ]
   release
   grep -E '[0-9]{3,} overflowed' $log
 }

@@ -246,9 +246,12 @@ class Agent:
 def serve(agent: Agent) -> None:
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            self.send_response(200)
-            self.end_headers()
-            self.wfile.write((agent.claim() if self.path == "/lock" else " ".join(agent.config.values())).encode())
+            answer = agent.claim() if self.path == "/lock" else " ".join(agent.config.values())
+            # The client may have given up.
+            with suppress(ConnectionError):
+                self.send_response(200)
+                self.end_headers()
+                self.wfile.write(answer.encode())
 
         def log_message(self, *_: object) -> None:
             pass

@@ -89,6 +89,10 @@ fn only_new_connections_fail() {
 fn a_connection_that_only_its_ends_can_end_is_not_said_to_have_ended() {
     const MPTCP: i32 = 262;
     let segment = Segment::new();
+    // Some kernels start a namespace with MPTCP off.
+    for at in [At::Client, At::Peer] {
+        segment.sysctl(at, "net.mptcp.enabled=1");
+    }
     let [target, _] = at_port(4444);
     let open = || socket2::Socket::new(Domain::IPV4, Type::STREAM, Some(MPTCP.into())).unwrap();
     let listener = segment.netns(At::Peer).run(open).unwrap();

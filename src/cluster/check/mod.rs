@@ -1,6 +1,17 @@
 //! Health checks: how one member of each supported system is queried.
 //!
-//! A new check is a file that implements `Driver`, and an entry in `registry`.
+//! To add a check:
+//!
+//! 1. For an HTTP service, add a `Preset` to `presets.rs`, or use `http::live_answer` if a preset is not enough. For
+//!    another protocol, implement `Driver` and connect through `Endpoint`, which handles deadlines and TLS.
+//! 2. Return `QueryError::Unexpected` for a reply that you cannot parse, because "no" would make a `no-quorum`
+//!    assertion pass falsely. Skip requests that take part in the protocol when `Endpoint::evidence` is passive.
+//! 3. Add a `Check` variant in `registry.rs`. Its name in kebab case becomes the value in the nodes file.
+//! 4. So that playdead finds the members and their ports, extend `PROGRAMS` in `server/mod.rs`, `keys` in
+//!    `server/settings.rs` and `IMAGES` in `source/detect.rs`.
+//! 5. Test against a real server in `tests/services/systems.sh` and `tests/services/rig/systems.sh`, and add its
+//!    package to `scripts/provision`.
+//! 6. Update `docs/look-up/nodes-file.md` and the help of `quorum`.
 
 mod answer;
 mod consul;

@@ -1,4 +1,11 @@
 //! Where nodes come from: a nodes file, a Compose project, Kubernetes, a lab, or the member list of a running etcd.
+//!
+//! A source must keep a missing or doubtful member in the list, because omitting it gives wrong quorum verdicts.
+//!
+//! A new source is a module like `compose.rs`, with options in `cli/args` and a test against the real system in
+//! `tests/services`. `detect.rs` chooses its health checks. To offer it to sessions and the library, extend
+//! `MemberSource` and add a capability. A root session must refuse a source that reads the caller's files or runs
+//! programs.
 
 mod choice;
 mod compose;

@@ -1,7 +1,19 @@
 #!/usr/bin/env bash
-# The checks that every shell test has. A failed command ends the test, also in a pipeline, a function or `x=$(...)`.
-# Bash ignores a failure after `!` and before `&&`, so use `not` and one check per line. In a function that `ends`, `not`,
-# `prints_nothing` or `eventually` calls, only the last command counts. In a background job, only `fail` does.
+# The helpers that every shell test has. A test is a `test_NAME() {` function, and its file's top level runs before it.
+#
+# A failed command ends the test, also in a pipeline, a function or `x=$(...)`. There are five pitfalls:
+#
+# - Write `not COMMAND`, because Bash ignores the failure of `! COMMAND`.
+# - Write one check per line, because Bash ignores a failure before `&&`.
+# - In a function that `ends`, `not`, `prints_nothing` or `eventually` calls, chain the checks with `&&` instead. Bash
+#   turns `set -e` off there, so only the last command counts.
+# - Run `wait PID` for a background job, or make its checks call `fail`. Otherwise a failed check in the job is ignored.
+# - Do not pipe into `grep -q` or `head`. They exit early, so the writer can fail with SIGPIPE. Use
+#   `| grep PATTERN >/dev/null` or `| sed -n 1p`.
+#
+# Start a server with `daemon`, or with `spawn` of cluster.sh, so that the test fails at once if the server does.
+# Load more helpers with `source "$TESTS/kit/src/FILE"`: cluster.sh has hosts on a bridge and etcd members, echo.sh an
+# echo server, and sudo.sh an unprivileged user.
 set -Eeuo pipefail
 shopt -s inherit_errexit
 trap 'report_error "$?" "${PIPESTATUS[*]}"' ERR

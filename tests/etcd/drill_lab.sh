@@ -59,6 +59,8 @@ test_a_lab_starts_only_if_the_disk_has_space_for_all_jobs() {
   says '739 MiB' '--jobs'
   ends 1 playdead drill --etcd --setup 'etcdctl put a b && exit 7' --request true -- true
   says '--setup failed: exit 7'
+  # The suggestions of `lab up` are for a lab that stays.
+  [[ $said != *'lab down'* ]] || fail "$said"
   prints_nothing find /run/netns /var/lib/playdead -mindepth 1
   umount /var/lib/playdead
 }

@@ -51,6 +51,54 @@ test_up_prints_the_etcd_that_it_started_and_sudo_needs_etcd_binary() {
   ends 0 playdead lab down --purge
 }
 
+# Sets $fault and $removal to the commands that the last `ends` has suggested.
+read_suggestions() {
+  fault=$(sed -n '/looks dead, run:$/ { n; p }' <<<"$said")
+  removal=$(sed -n '/to remove the lab, run:$/ { n; p }' <<<"$said")
+}
+
+test_a_sudo_user_can_paste_the_commands_that_up_suggests() {
+  source "$TESTS/kit/src/sudo.sh"
+  sudoers 'tester ALL=(ALL) NOPASSWD: ALL'
+  install -D "$PLAYDEAD" 'my bin/playdead'
+  # Neither another lab nor a nodes file may get the fault.
+  playdead lab up --etcd 1 --heartbeat-interval 50
+  printf '%s\n' 'nodes.etcd1.addresses = ["10.77.0.99"]' 'nodes.agent.netns = "lab-agent"' >playdead.toml
+
+  ends 0 as_tester sudo 'my bin/playdead' lab up --etcd 1 --heartbeat-interval 50 --lab second
+  read_suggestions
+  [[ $fault != *sudo* ]] || fail "$fault"
+  ends 28 as_tester sh -c "$fault"
+  says '(10.77.0.11, fd77::11): active in second-agent' 'curl: (28)' 'playdead: tested: hit by '
+  has_no_rules
+
+  ends 0 as_tester sh -c "$removal"
+  says 'removed lab "second"'
+  playdead lab down --purge --lab second
+  playdead lab down --purge
+}
+
+test_root_without_sudo_or_curl_can_paste_the_commands_that_up_suggests() {
+  local etcd
+  etcd=$(command -v etcd)
+  ends 0 env PATH=/run/bin playdead lab up --etcd 1 --heartbeat-interval 50 --etcd-binary "$etcd"
+  read_suggestions
+  ends 0 env PATH=/run/bin /bin/sh -c "$fault"
+  says 'connect  silence' 'tested: hit by the command'
+  ends 0 env PATH=/run/bin /bin/sh -c "$removal"
+  says 'removed lab "lab"'
+  playdead lab down --purge
+}
+
+test_up_suggests_nothing_on_stdout_or_with_json() {
+  playdead lab up --etcd 1 --heartbeat-interval 50 >stdout
+  [[ $(tail -n 1 stdout) = 'quorum after '* ]] || fail "$(<stdout)"
+  playdead lab down --purge
+  playdead lab up --etcd 1 --heartbeat-interval 50 --json 2>stderr
+  prints_nothing cat stderr
+  playdead lab down --purge
+}
+
 test_an_etcd_from_a_relative_path_entry_restarts_from_any_directory() {
   wrap_etcd bin/etcd 'echo "etcd Version: 9.8.7"'
   PATH=bin:$PATH playdead lab up --etcd 1 --heartbeat-interval 50 --json >up.json

@@ -1,5 +1,6 @@
 //! `playdead lab`: hosts in namespaces on this machine, with real etcd on them.
 
+mod first_fault;
 mod select;
 mod show;
 
@@ -69,7 +70,12 @@ fn run_up(args: &UpArgs, name: &str, json: bool) -> Result<ExitCode> {
     if cancelled.load(Ordering::Relaxed) {
         return Err(made.undo(&anyhow!("interrupted")));
     }
-    show::made(name, &made.nodes, &made.etcd, quorum_after).print(json)
+
+    let code = show::made(name, &made.nodes, &made.etcd, quorum_after).print(json)?;
+    if !json {
+        first_fault::suggest(name, &made.nodes);
+    }
+    Ok(code)
 }
 
 /// Removes only the named or default lab, so that a second `down` cannot remove another.

@@ -89,7 +89,8 @@ impl Symptoms<'_> {
             }
             if shows(&NO_ROUTE_SIGNS) {
                 return Some(
-                    "the lab has no route to other hosts; add --forward LOCAL:HOST:PORT, and connect to 127.0.0.1:LOCAL"
+                    "the private cluster has no route to other hosts; add --forward LOCAL:HOST:PORT, and connect to \
+                     127.0.0.1:LOCAL"
                         .into(),
                 );
             }
@@ -113,8 +114,8 @@ impl Symptoms<'_> {
             }
             if host_ports.contains(&port) {
                 return Some(format!(
-                    "the service dialled {endpoint}, but that port is open only on this host, not in the lab; add \
-                     --forward {port}"
+                    "the service dialled {endpoint}, but that port is open only on this host, not in the private \
+                     cluster; add --forward {port}"
                 ));
             }
         }

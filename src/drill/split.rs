@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 
 use super::spec::{Drill, DrillKind, EtcdOptions, Plan, Victims};
 
-/// The turns of a round for a service that uses every member of the private lab.
+/// The turns of a round for a service that uses every member of the private cluster.
 const MAX_TURNS: usize = 3;
 
 /// The turns of `election` for a service that does not use every member.

@@ -1,4 +1,4 @@
-//! Removes the private lab of a drill that was killed together with its guards.
+//! Removes the private cluster of a drill that was killed together with its guards.
 //!
 //! A drill locks a file in its lab's directory before it creates the lab. The kernel releases the lock when the drill
 //! dies, whatever its PID namespace. A lab without that file is never removed, because playdead 0.5.0 may be using it.
@@ -23,7 +23,7 @@ const ETCD_DATABASE: &str = "data/member/snap/db";
 /// Returns the work directory that a drill has given to a process.
 type FindWork = fn(drill: ProcessId, process: ProcessId) -> Option<PathBuf>;
 
-/// Protects a private lab from [`remove_abandoned`].
+/// Protects a private cluster from [`remove_abandoned`].
 pub(crate) struct OwnerLock {
     _file: Flock<File>,
 }
@@ -66,8 +66,10 @@ pub(crate) fn remove_abandoned(find_work: FindWork) -> Vec<String> {
             continue;
         }
         messages.push(match remove(lab, &nodes, find_work) {
-            Ok(()) => format!("removed lab {lab} and its processes, which a killed drill had left behind"),
-            Err(error) => format!("a killed drill has left lab {lab} behind: {error:#}"),
+            Ok(()) => {
+                format!("removed the private cluster {lab} and its processes, which a killed drill had left behind")
+            }
+            Err(error) => format!("a killed drill has left the private cluster {lab} behind: {error:#}"),
         });
     }
     messages

@@ -30,7 +30,7 @@ impl Backup {
     pub(crate) fn of(lab: &str) -> Result<Self> {
         let mut members = nodes(lab);
         members.retain(|node| node.role.is_etcd());
-        let first = members.first().context("the lab has no members")?;
+        let first = members.first().context("the private cluster has no members")?;
         let file = first.directory().join("snapshot");
 
         let command = read_command(first)?;

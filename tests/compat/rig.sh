@@ -85,7 +85,7 @@ check_commands() {
   has_no_tables
 }
 
-# run_drills FILE: the names of a drill's faults and of its private lab are random.
+# run_drills FILE: the names of a drill's faults and of its private cluster are random.
 run_drills() {
   enter_own_cgroup
   # shellcheck source=/dev/null
@@ -163,7 +163,7 @@ check_lab() {
   source_optional lab.sh
 }
 
-# A private lab outlives its drill if the drill's guard is killed too. Commands must then select it only by its name.
+# A private cluster outlives its drill if the drill's guard is killed too. Commands must then select it only by name.
 check_private_lab() {
   local lab=private-drill-00000000
   playdead lab up --lab $lab
@@ -186,7 +186,7 @@ sweep_private_labs() {
   says /run/missing
 }
 
-# A private lab with TLS and host names restarts with its data. The next drill removes it once its lock is free.
+# A private cluster with TLS and host names restarts with its data. The next drill removes it once its lock is free.
 check_tls_lab() {
   local file lab=private-drill-00000000
   local directory=/var/lib/playdead/$lab etcdctl=(playdead lab exec agent --lab "$lab" -- etcdctl)

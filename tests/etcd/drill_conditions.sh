@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The private lab of `playdead drill --etcd` with TLS, authentication, host names and extra flags.
+# The private cluster of `playdead drill --etcd` with TLS, authentication, host names and extra flags.
 
 source "$TESTS/kit/src/etcd_drill.sh"
 
@@ -71,7 +71,7 @@ test_bad_conditions_get_one_line() {
     [ "$(wc -l <<<"$said")" = 1 ] || fail "more than one line: $said"
   }
   for option in --etcd-tls --etcd-auth --etcd-host-names --etcd-flag=--enable-v2; do
-    refuses 2 "${option%=*} applies only to the private lab" --etcd=etcd://127.0.0.1:2379 "$option"
+    refuses 2 "${option%=*} applies only to the private cluster" --etcd=etcd://127.0.0.1:2379 "$option"
     refuses 2 --etcd 127.0.0.1:1 "$option"
   done
   refuses 2 'must not contain a newline' --etcd --etcd-flag $'--name=a\nb'

@@ -116,7 +116,7 @@ test_bad_options_and_the_narrow_rule_get_one_line() {
 4|full sudo access|--etcd -- app
 2|LOCAL:HOST:PORT|--etcd --forward db:5432 -- app
 2|twice|--etcd --forward 1 --forward 1:db:2 -- app
-2|only to the private lab|--etcd=etcd://127.0.0.1:2379 --forward 1 -- app
+2|only to the private cluster|--etcd=etcd://127.0.0.1:2379 --forward 1 -- app
 2|foreground|--etcd -- docker run -d app
 2|remove --engine|--etcd --engine podman -- docker run app
 END

@@ -201,7 +201,7 @@ test_bad_options_get_one_line() {
   refuses 'name the cluster' --etcd --netns n1 -- true
   refuses 'name the service' --etcd=etcd://10.0.0.1:2379 --request true
   refuses 'remove either' --etcd=etcd://10.0.0.1:2379 --scope pid:1 -- true
-  refuses 'only to the private lab' --etcd=etcd://10.0.0.1:2379 --etcd-binary /bin/true -- true
+  refuses 'only to the private cluster' --etcd=etcd://10.0.0.1:2379 --etcd-binary /bin/true -- true
   refuses 'expected etcd://' --etcd ./service
   refuses 'is empty' --etcd --always ' ' -- true
   refuses 'is empty' --etcd --setup '' -- true

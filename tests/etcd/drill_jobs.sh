@@ -32,7 +32,7 @@ test_jobs_need_the_private_lab() {
   echo 'nodes.a = { addresses = ["127.0.0.1"], check = "etcd" }' >nodes.toml
   for cluster in --etcd=etcd://127.0.0.1:2379 '--etcd --nodes nodes.toml'; do
     ends 2 playdead drill $cluster --jobs 2 --request true -- true
-    says '--jobs needs a private lab'
+    says '--jobs needs a private cluster'
     [ "$(wc -l <<<"$said")" = 1 ]
     ends 0 playdead drill $cluster --jobs 1 --dry-run --request true -- true
   done

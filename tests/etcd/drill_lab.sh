@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What the private lab of `playdead drill --etcd` needs, and what a drill leaves if it is killed with its guards.
+# What the private cluster of `playdead drill --etcd` needs, and what a drill leaves if it is killed with its guards.
 
 source "$TESTS/kit/src/cluster.sh"
 
@@ -39,7 +39,7 @@ test_the_next_drill_removes_the_lab_of_a_killed_drill_and_no_other() {
   kill -0 "$service"
 
   ends 1 playdead drill --etcd --request false -- false
-  says "note: removed lab $lab and its processes"
+  says "note: removed the private cluster $lab and its processes"
   not pgrep -f -- '--initial-cluster-token=private-drill|^sleep 30[01]'
   prints_nothing find /run/netns /etc/netns /var/lib/playdead -mindepth 1
   test ! -e "$work"

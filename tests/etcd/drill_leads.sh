@@ -22,8 +22,8 @@ is_refused() {
 
 test_bad_options_are_refused() {
   echo 'nodes.a = { addresses = ["127.0.0.1"], check = "etcd" }' >nodes.toml
-  is_refused 'private lab' --etcd=etcd://127.0.0.1:2379 --leads true -- true
-  is_refused 'private lab' --etcd --nodes nodes.toml --leads true -- true
+  is_refused 'private cluster' --etcd=etcd://127.0.0.1:2379 --leads true -- true
+  is_refused 'private cluster' --etcd --nodes nodes.toml --leads true -- true
   is_refused 'needs --leads' --etcd --kinds dead-host,leader-frozen -- true
   is_refused 'needs --leads' --etcd --accept Both-Alone -- true
   is_refused 'needs --etcd' 127.0.0.1:1 --kinds leader-blips -- true

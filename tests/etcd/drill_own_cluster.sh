@@ -45,7 +45,7 @@ test_a_service_on_a_members_host_reaches_every_member_while_one_has_no_quorum() 
 test_another_clients_watch_does_not_count_for_a_service_that_drill_starts() {
   start_cluster
   start_lasting_watch_on_m1
-  # With a URL, drill calls sudo itself. It cannot do that for the private lab.
+  # With a URL, drill calls sudo itself. It cannot do that for the private cluster.
   source "$TESTS/kit/src/sudo.sh"
   ends 0 as_tester playdead drill $url --down 7s --every 500ms --kinds dead-host,flap-host --request ./works.sh -- \
     ./variants.py KeepsConnection

@@ -38,8 +38,9 @@ forgotten drops the packets of open connections, like a NAT that has lost its st
 command or service keeps no connection between operations. power-cycle is a host that hangs, dies and returns without \
 its connections. `playdead explain KIND` describes each of these failures.
 
---etcd has its own rounds. By default, it runs all except restore in the private lab, and those up to all-restart on \
-your own cluster. long-outage and restore need the private lab. The start rounds need COMMAND, and always run last:";
+--etcd has its own rounds. By default, it runs all except restore in the private cluster, and those up to all-restart \
+on your own cluster. long-outage and restore need the private cluster. The start rounds need COMMAND, and always run \
+last:";
 const PAIR_KINDS: &str = "--leads adds these rounds with two copies. Without --request, only they run by default:";
 
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
@@ -82,9 +83,10 @@ pub(crate) struct DrillArgs {
     /// Each round gets its own `--scope command`, so the fault must be in the namespace where COMMAND runs. The clients
     /// must not bind the same port or share data. Cannot be used with --request or another scope.
     ///
-    /// With --etcd, --request is allowed, but your own cluster is not. Each job has its own private lab, copy of the
-    /// service, loopback and `$PLAYDEAD_WORK`. Fixed ports are fine, but fixed paths are not, because one copy could
-    /// answer for another. Each copy sees only its job's rounds, so damage that builds up may show only with one job.
+    /// With --etcd, --request is allowed, but your own cluster is not. Each job has its own private cluster, copy of
+    /// the service, loopback and `$PLAYDEAD_WORK`. Fixed ports are fine, but fixed paths are not, because one copy
+    /// could answer for another. Each copy sees only its job's rounds, so damage that builds up may show only with one
+    /// job.
     ///
     /// With --leads, each job runs two copies, so use fewer jobs for a heavy service.
     #[arg(short, long, value_name = "N", hide_short_help = true)]
@@ -172,12 +174,12 @@ pub(crate) struct DrillArgs {
     /// --etcd, only the rounds are listed.
     #[arg(long, hide_short_help = true)]
     pub(crate) dry_run: bool,
-    /// Test a service against the loss of etcd, in a private lab or at URL.
+    /// Test a service against losing etcd, in a private cluster or at URL.
     ///
     /// Without URL, drill starts three members, runs COMMAND beside them, and removes them when it exits. This needs
     /// full sudo access and an installed etcd. COMMAND has its own loopback, and reaches other servers only through
-    /// --forward. In this lab, hung-process really stops the member, and a round is UNTESTED if watches or keys with a
-    /// lease stay missing.
+    /// --forward. In this cluster, hung-process really stops the member, and a round is UNTESTED if watches or keys
+    /// with a lease stay missing.
     ///
     /// If COMMAND is `docker run` or `podman run`, drill gives the container its network, variables and files. Build or
     /// pull the image first. The request runs on this host, and reaches the container's own port on 127.0.0.1.

@@ -1,4 +1,4 @@
-//! The options of `playdead drill --etcd` that shape its private lab.
+//! The options of `playdead drill --etcd` that shape its private cluster.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ pub(super) const ETCD: &str = "Loss of etcd";
 pub(crate) struct DrillLabArgs {
     /// Let the service reach this port of the host, or LOCAL:HOST:PORT.
     ///
-    /// drill relays the TCP port from the service's loopback in the private lab to this host's loopback. With
+    /// drill relays the TCP port from the service's loopback in the private cluster to this host's loopback. With
     /// 5433:db1:5432, the service reaches db1:5432 at 127.0.0.1:5433. Repeat the option, or separate ports with commas.
     ///
     /// The server must accept connections when drill starts, and no fault affects it. All jobs share it, so use
@@ -24,10 +24,10 @@ pub(crate) struct DrillLabArgs {
     #[arg(long, value_name = "PORT", value_delimiter = ',', requires = "etcd", help_heading = ETCD)]
     #[arg(conflicts_with = "peers", hide_short_help = true)]
     pub(crate) forward: Vec<Forward>,
-    /// etcd executable for the private lab [default: the system's etcd].
+    /// etcd executable for the private cluster [default: system etcd].
     #[arg(long, value_name = "PATH", requires = "etcd", help_heading = ETCD, hide_short_help = true)]
     etcd_binary: Option<PathBuf>,
-    /// Make the private lab require TLS and a client certificate.
+    /// Make the private cluster require TLS and a client certificate.
     ///
     /// Each member's certificate is valid only for that member. The service and the checks get `ETCDCTL_CACERT`,
     /// `ETCDCTL_CERT` and `ETCDCTL_KEY`, and https:// URLs in `ETCDCTL_ENDPOINTS`. `ETCD_ENDPOINTS` has no scheme.
@@ -36,7 +36,7 @@ pub(crate) struct DrillLabArgs {
     #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
     #[arg(conflicts_with = "peers")]
     etcd_tls: bool,
-    /// Make the private lab require a user name and password.
+    /// Make the private cluster require a user name and password.
     ///
     /// The service and the checks get `ETCDCTL_USER` and `ETCDCTL_PASSWORD`. The members lose their tokens in
     /// all-restart, so the service must log in again.
@@ -50,7 +50,7 @@ pub(crate) struct DrillLabArgs {
     #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
     #[arg(conflicts_with = "peers")]
     etcd_host_names: bool,
-    /// Pass this flag to every etcd member, e.g. --etcd-flag=--enable-v2.
+    /// Pass this flag to each member, e.g. --etcd-flag=--max-txn-ops=256.
     ///
     /// Write the flag with its dashes, and join its value with `=`. Repeat the option for each flag.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true, requires = "etcd", help_heading = ETCD, hide_short_help = true)]

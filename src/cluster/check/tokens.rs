@@ -16,7 +16,7 @@ pub(crate) enum TokenCache {
     /// For nodes that do not outlive a check, as in a remote session or behind an `etcd://` URL.
     #[default]
     Process,
-    /// All labs have the same addresses, so each private lab has its own tokens. Clones share them.
+    /// All private clusters have the same addresses, so each has its own tokens. Clones share them.
     Lab(Arc<Mutex<ByServer>>),
 }
 

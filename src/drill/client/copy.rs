@@ -215,7 +215,7 @@ pub(super) fn launcher_on(
     container_options: BTreeMap<Party, String>,
 ) -> Result<Launcher> {
     let setup = context.setup;
-    let etcd = setup.etcd.as_ref().context("internal error: the pair has no lab")?;
+    let etcd = setup.etcd.as_ref().context("internal error: the pair has no private cluster")?;
     let selectors = vec![TargetSelector::Node(host.name.clone())];
 
     // This fault is never committed. It only tells the observer which endpoints are etcd's.

@@ -1,4 +1,4 @@
-//! Authentication in the private lab. drill, the service and the checks all log in as root.
+//! Authentication in the private cluster. drill, the service and the checks all log in as root.
 
 use anyhow::Result;
 use serde_json::json;

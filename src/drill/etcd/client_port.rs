@@ -1,4 +1,4 @@
-//! How clients reach the members of the private lab. The members' flags, drill's own access and etcdctl's variables
+//! How clients reach the members of the private cluster. The members' flags, drill's own access and etcdctl's variables
 //! must agree. The peer port always uses plain HTTP and IPv4 addresses.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Revokes leases, compacts and restores. Each destroys data, so a [`History`] exists only for the private lab.
+//! Revokes leases, compacts and restores. Each destroys data, so a [`History`] exists only for the private cluster.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -38,7 +38,7 @@ pub(in crate::drill) struct History<'a> {
 
 impl<'a> History<'a> {
     pub(in crate::drill) fn of(etcd: &'a Etcd) -> Result<Self> {
-        let lab = etcd.lab.as_ref().context("this round destroys data, so it runs only in the private lab")?;
+        let lab = etcd.lab.as_ref().context("this round destroys data, so it runs only in the private cluster")?;
         Ok(Self { etcd, lab: &lab.name })
     }
 
@@ -167,7 +167,7 @@ impl<'a> History<'a> {
                 Err(error) => last_error = Some(error),
             }
         }
-        Err(last_error.context("the lab has no members")?)
+        Err(last_error.context("the private cluster has no members")?)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The lab of one drill. Its own guard removes it even if drill is killed.
+//! The private cluster of one drill. Its own guard removes it even if drill is killed.
 
 use std::net::IpAddr;
 use std::path::PathBuf;

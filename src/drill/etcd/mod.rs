@@ -75,7 +75,7 @@ impl Etcd {
         let etcd = Self { lab: Some(lab), ..Self::new(members, Arc::clone(&cluster), None)? };
         if conditions.has_auth {
             let first = EtcdMember { timeout: AUTH_SETUP_TIMEOUT, ..etcd.member(&etcd.names()[0])? };
-            auth::enable(&first).context("cannot enable authentication in the lab")?;
+            auth::enable(&first).context("cannot enable authentication in the private cluster")?;
         }
         Ok((etcd, cluster))
     }
@@ -143,7 +143,7 @@ impl Etcd {
         variables
     }
 
-    /// The names and addresses of the members, and those of the service in a private lab.
+    /// The names and addresses of the members, and those of the service in a private cluster.
     fn hosts(&self) -> Vec<String> {
         let mut hosts = Vec::new();
         for member in &self.members {
@@ -283,7 +283,7 @@ impl Etcd {
         })
     }
 
-    /// Whether this is the private lab, which has no other clients and ends with the drill.
+    /// Whether this is the private cluster, which has no other clients and ends with the drill.
     pub(super) fn is_private(&self) -> bool {
         self.lab.is_some()
     }

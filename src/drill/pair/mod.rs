@@ -71,7 +71,7 @@ impl PairLabs {
 pub(super) fn run(failure: PairFailure, context: &RoundContext) -> Result<RoundReport> {
     let drill = &context.setup.drill;
     let options = drill.pair().context("internal error: the drill has no --leads")?;
-    let etcd = context.setup.etcd.as_ref().context("internal error: the pair has no lab")?;
+    let etcd = context.setup.etcd.as_ref().context("internal error: the pair has no private cluster")?;
     let log = Log::of_pair()?;
 
     let mut recording = PairRecording { failure, limit: drill.limits.for_gaps(), ..PairRecording::default() };

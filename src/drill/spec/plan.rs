@@ -11,8 +11,8 @@ use self::Victims::{All, Busiest, FirstContact, InUse, Leader, Majority, UnusedT
 use super::DrillKind::{self, DeadHost, DeadProcess, HungProcess};
 use crate::cleanup::verb::Verb::{self, Kill, Pause, Resume, Start};
 
-/// The default on every cluster. Of adjacent rows with one name, the first applies unless it needs a private lab that the
-/// drill does not have.
+/// The default on every cluster. Of adjacent rows with one name, the first applies unless it needs a private cluster
+/// that the drill does not have.
 #[rustfmt::skip]
 static EVERYWHERE: &[Plan] = &[
     row("dead-process", InUse,             &[Fault(DeadProcess)],      &[Heal],                     Failover,  "the member in use refuses the service"),
@@ -31,7 +31,7 @@ static EVERYWHERE: &[Plan] = &[
     row("all-restart",  All,               &[FlushLogins, Node(Kill)], &[Node(Start), AwaitQuorum], Recovery,  "every member is really killed and started"),
 ];
 
-/// These join the default in the private lab.
+/// These join the default in the private cluster.
 #[rustfmt::skip]
 static IN_LAB: &[Plan] = &[
     row("rolling-restart",   All,          &[Roll],                    &[Heal],                     ShortGaps, "each member in turn is stopped and started"),

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# `drill --etcd` of release a590abc7, in a private lab with TLS, a login and host names. The fixtures of 8a23b548 pin
-# the older fields of a round.
+# `drill --etcd` of release a590abc7, in a private cluster with TLS, a login and host names. The fixtures of 8a23b548
+# pin the older fields of a round.
 
 cat >setup <<'END'
 set -e

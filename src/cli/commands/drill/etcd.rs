@@ -154,7 +154,7 @@ fn need_for_root(
     container: Option<&ContainerCommand>,
 ) -> Option<&'static str> {
     match source {
-        Source::PrivateLab => Some("a private lab"),
+        Source::PrivateLab => Some("a private cluster"),
         Source::Nodes => Some("a nodes file"),
         Source::Url(_) if !drill.selectors.is_empty() => Some("a target"),
         Source::Url(_) if args.privileged || args.user.is_some() => Some("--user or --privileged"),
@@ -175,21 +175,21 @@ fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, drill: &Drill) 
     if source != Source::PrivateLab
         && let Some(option) = args.lab.first_given()
     {
-        return Err(Usage(format!("{option} applies only to the private lab, not to a URL or --nodes")));
+        return Err(Usage(format!("{option} applies only to the private cluster, not to a URL or --nodes")));
     }
     if source != Source::PrivateLab && args.pair.leads.is_some() {
         return Err(Usage(
-            "--leads runs its copies in a private lab, so it cannot be used with a URL or --nodes".into(),
+            "--leads runs its copies in a private cluster, so it cannot be used with a URL or --nodes".into(),
         ));
     }
     if source != Source::PrivateLab && drill.jobs > 1 {
         return Err(Usage(
-            "--jobs needs a private lab for each job, so it cannot be used with a URL or --nodes".into(),
+            "--jobs needs a private cluster for each job, so it cannot be used with a URL or --nodes".into(),
         ));
     }
     if source == Source::PrivateLab && (drill.command.is_none() || !drill.selectors.is_empty()) {
         return Err(Usage(
-            "plain --etcd starts COMMAND in a private lab, and takes no target; for a running service or another \
+            "plain --etcd starts COMMAND in a private cluster, and takes no target; for a running service or another \
              namespace, name the cluster with --etcd=etcd://HOST:2379 or --nodes FILE"
                 .into(),
         ));

@@ -21,7 +21,7 @@ const FOLDED_END: usize = 10;
 
 #[derive(Serialize)]
 pub(super) struct EtcdSummary {
-    /// Known only for the private lab.
+    /// Known only for the private cluster.
     pub(super) version: Option<String>,
     pub(super) members: Vec<String>,
     #[serde(skip)]

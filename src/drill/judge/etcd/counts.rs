@@ -20,7 +20,7 @@ const LEADERS_RENEWAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(in crate::drill) struct Census {
     pub(in crate::drill) watches: BTreeMap<String, Option<Watches>>,
-    /// Read only in the private lab.
+    /// Read only in the private cluster.
     pub(in crate::drill) leases: Option<Vec<Lease>>,
 }
 

@@ -71,7 +71,7 @@ pub(in crate::drill) struct BeforeFailure {
     pub(in crate::drill) counts: Counts,
     /// In a start round, this refers to the service's old run.
     pub(in crate::drill) working_since: Duration,
-    /// Whether `--setup` has written keys to the private lab.
+    /// Whether `--setup` has written keys to the private cluster.
     pub(in crate::drill) has_setup_keys: bool,
     /// Whether etcd's counts include other clients.
     pub(in crate::drill) is_shared: bool,

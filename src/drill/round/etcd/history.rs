@@ -1,4 +1,4 @@
-//! The steps that change etcd's data in the private lab.
+//! The steps that change etcd's data in the private cluster.
 
 use anyhow::{Context, Result};
 

@@ -54,7 +54,7 @@ struct State<'a> {
     pace: Pace,
     /// Also from that round.
     usual_resources: Option<ResourceUse>,
-    /// The private lab's counts before the first fault.
+    /// The private cluster's counts before the first fault.
     counts: Option<Counts>,
     /// The leases of `--setup`, which do not belong to the service.
     setup_leases: Vec<LeaseId>,

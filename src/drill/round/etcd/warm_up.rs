@@ -259,7 +259,7 @@ impl Turn<'_, '_> {
         Ok(roles)
     }
 
-    /// The private lab's counts before the first fault. Other counts may include other clients or the remains of a
+    /// The private cluster's counts before the first fault. Other counts may include other clients or the remains of a
     /// fault, so they show only that the service must have at least one watch or key.
     pub(super) fn expected_counts(&mut self) -> Result<Counts, Stop> {
         let census = self.state.census;

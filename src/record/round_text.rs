@@ -1,7 +1,9 @@
 //! The prose of a round's report, which the terminal and all views of the record share.
 
 use std::path::Path;
+use std::time::Duration;
 
+use super::outcome::nonzero_seconds;
 use super::round::{EtcdRound, PairReport, RoundReport, RoundResult, StuckConnection};
 
 /// Shorter pauses are common on a busy machine, and get no remark.
@@ -158,7 +160,7 @@ impl PairReport {
         let mut parts = Vec::new();
         for (who, ms) in [("both", self.both_led_ms), ("neither", self.neither_led_ms)] {
             if ms > 0.0 {
-                parts.push(format!("{who} led for {:.1} s", ms / 1e3));
+                parts.push(format!("{who} led for {}", nonzero_seconds(Duration::from_secs_f64(ms / 1e3))));
             }
         }
         parts

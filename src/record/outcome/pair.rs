@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::wording::{Wording, seconds, summary};
+use super::wording::{Wording, nonzero_seconds, seconds, summary};
 use crate::record::RoundResult::{self, Failed, Passed, Untested};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -90,7 +90,7 @@ impl PairOutcome {
             Self::TookOverAfterKill(time) => summary(format!("takeover {} after the kill", seconds(*time))),
             Self::NoTakeover => summary("no takeover"),
             Self::TwoLeaders { when, length } => summary("two leaders")
-                .reason(format!("both copies led for {}, starting {when}", seconds(*length)))
+                .reason(format!("both copies led for {}, starting {when}", nonzero_seconds(*length)))
                 .hint(two_leaders_hint(when.stage)),
             Self::NoLeader { when, length, ttl, limit, cause } => summary("no leader")
                 .reason(format!(

@@ -209,7 +209,7 @@ impl fmt::Display for Note {
                 f,
                 "{copy} still led for {} after the freeze; fence the leader's writes, for example with the lock's \
                  revision, so that a former leader's writes are rejected",
-                seconds(*length)
+                nonzero_seconds(*length)
             ),
             Self::LeftProcesses(copy) => write!(
                 f,
@@ -231,6 +231,11 @@ impl fmt::Display for Note {
 
 pub(super) fn seconds(time: Duration) -> String {
     format!("{:.1} s", time.as_secs_f64())
+}
+
+/// Like [`seconds`], for something that did happen, and so must not be rounded to zero.
+pub(in crate::record) fn nonzero_seconds(time: Duration) -> String {
+    if time < Duration::from_millis(50) { "less than 0.1 s".into() } else { seconds(time) }
 }
 
 fn suffix(separator: &str, text: Option<&String>) -> String {

@@ -129,6 +129,19 @@ fn the_runner_gives_a_late_term_the_time_to_become_steady() {
 }
 
 #[test]
+fn a_short_overlap_is_not_rounded_to_zero() {
+    for (length, expected) in [(1, "less than 0.1 s"), (49, "less than 0.1 s"), (50, "0.1 s"), (160, "0.2 s")] {
+        let mut recording = round(LeaderBlips, ["LL|LLLLLL|LLL", "..|......|..."]);
+        let standby = recording.copies[1].checks.iter_mut().find(|check| check.span.start == ms(14_001)).unwrap();
+        *standby = check(14_001, 14_001 + length, Answer::Yes);
+
+        assert_eq!(details(&recording).describe_times(), [format!("both led for {expected}")]);
+        let reason = &recording.judge().reasons[0];
+        assert!(reason.starts_with(&format!("both copies led for {expected}, ")), "{reason}");
+    }
+}
+
+#[test]
 fn two_leaders_need_a_whole_check_inside_an_unbroken_run() {
     use Answer::{No, Timeout, Yes};
     for (outer, inner, is_overlap) in [

@@ -2,11 +2,11 @@
 # agent tests every fault kind against the members. See docs/do/vagrant.md.
 #
 # Run scripts/package or cargo build --release first, unless the box has a Rust toolchain. Then choose a box:
-#   libvirt     Run scripts/vagrant-box, and then the two commands that it prints.
+#   libvirt     Run scripts/vagrant-box, and then vagrant up --provider libvirt.
 #   VirtualBox  Set PLAYDEAD_BOX and PLAYDEAD_BOX_URL to a Debian 12 box of your own, and pass --provider virtualbox.
 # Tested with Vagrant 2.3 and libvirt's qemu driver. KVM and VirtualBox are untested.
 #
-#   PLAYDEAD_BOX      Name of the box (default: debian/bookworm64, from the registry that HashiCorp is closing)
+#   PLAYDEAD_BOX      Name of the box (default: the box that scripts/vagrant-box builds, for libvirt only)
 #   PLAYDEAD_BOX_URL  URL or path from which Vagrant adds the box
 #   PLAYDEAD_ETCD     Number of etcd members (default: 3)
 #   PLAYDEAD_MEMORY   Memory of each VM, in MB (default: 512)
@@ -27,9 +27,49 @@ etcds = (1..members).map { |i| ["etcd#{i}", "192.168.61.#{10 + i}"] }
 agent = ["agent", "192.168.61.10"]
 cluster = etcds.map { |name, address| "#{name}=#{address}" }
 
+own_box = "playdead-bookworm64"
+own_box_file = File.expand_path("target/vagrant/#{own_box}.box", __dir__)
+# Vagrant's registry has closed, but Vagrant may still have this box in its cache.
+registry_box = "debian/bookworm64"
+exit_lock = Mutex.new
+
+require_box = lambda do |env, machine|
+  provider = machine.provider_name
+  return if machine.id || machine.box
+  return if provider == :libvirt && File.file?(own_box_file)
+
+  message = <<~TEXT
+    There is no box for the provider #{provider}. To get one (see docs/do/vagrant.md):
+      - Run scripts/vagrant-box, and then vagrant up --provider libvirt.
+      - Or set PLAYDEAD_BOX and PLAYDEAD_BOX_URL to a Debian 12 box of your own.
+  TEXT
+  if env.boxes.find(registry_box, provider, ">= 0")
+    message += "  - Or keep using the box that Vagrant has cached: export PLAYDEAD_BOX=#{registry_box}\n"
+  end
+
+  # libvirt starts the machines in parallel, and Vagrant would print an exception once for each.
+  exit_lock.synchronize do
+    env.ui.error(message.chomp)
+    exit!(1)
+  end
+end
+
 Vagrant.configure("2") do |config|
-  config.vm.box = box.empty? ? "debian/bookworm64" : box
-  config.vm.box_url = box_url unless box_url.empty?
+  if box.empty? && box_url.empty?
+    config.vm.box = own_box
+    config.vm.box_url = own_box_file
+    # A machine that was created from the registry's box would look for updates there.
+    config.vm.box_check_update = false
+    # Only creating a machine needs a box, so the other commands must work without one.
+    config.trigger.before :up do |trigger|
+      trigger.name = "check the box"
+      trigger.ruby(&require_box)
+    end
+  else
+    config.vm.box = box.empty? ? registry_box : box
+    config.vm.box_url = box_url unless box_url.empty?
+  end
+
   # From target/, copy only the package and the release binary.
   config.vm.synced_folder ".", "/vagrant", type: "rsync",
     rsync__args: ["-a", "--delete", "--prune-empty-dirs", "--include=/target/", "--include=/target/debian/",

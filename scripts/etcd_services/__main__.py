@@ -6,6 +6,7 @@ from pathlib import Path
 from etcd_tables import evidence, prepare
 from etcd_tables.command import FILTER_HELP, Command, positive_number
 from etcd_tables.prepare import ROOT
+from etcd_tables.records import save_versions
 
 from . import page, results
 from .catalog import PROGRAMS, ROUNDS
@@ -64,7 +65,7 @@ def measure(args: argparse.Namespace) -> results.Results:
     commit = evidence.measured_commit(args.playdead)
     # A debug build would take the CPU time that the services need.
     playdead = args.playdead or prepare.build_playdead(["--release"])
-    results.save_versions(install(programs, playdead, commit), records)
+    save_versions(install(programs, playdead, commit), records)
 
     COMMAND.say(f"the records are in {records}; to continue later, pass that to --resume with the same filters")
     arguments = [playdead, ",".join(programs), ",".join(rounds), str(args.jobs or DEFAULT_JOBS), str(records)]

@@ -1,4 +1,8 @@
-"""What is measured. The settings describe what `$FIXED` does in examples/services, so change both."""
+"""What is measured. The settings describe what `$FIXED` does in examples/services, so change both.
+
+A new folder needs an entry here and in `install`. Its checks must exit with 1 only for a violation, and with 2 if they
+cannot read etcd.
+"""
 
 from dataclasses import dataclass
 

@@ -7,11 +7,12 @@ are mounted in a temporary directory, which needs a private mount namespace.
 import argparse
 import os
 import subprocess
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+
+from etcd_tables.mounts import directory_with_playdead, mounted
 
 from .catalog import EXAMPLES, INSTALLED, PROGRAMS, Service
 
@@ -36,25 +37,6 @@ class Example:
     @property
     def user(self) -> str:
         return "root" if self.is_privileged else "nobody"
-
-
-@contextmanager
-def mounted(source: Path) -> Iterator[Path]:
-    target = Path(tempfile.mkdtemp())
-    subprocess.run(["mount", "--bind", "-o", "ro", source, target], check=True)
-    try:
-        yield target
-    finally:
-        subprocess.run(["umount", "--lazy", target], check=True)
-        target.rmdir()
-
-
-@contextmanager
-def directory_with_playdead(binary: str) -> Iterator[str]:
-    with tempfile.TemporaryDirectory() as directory:
-        Path(directory).chmod(0o755)
-        Path(directory, "playdead").symlink_to(binary)
-        yield directory
 
 
 def seconds(text: str) -> int:

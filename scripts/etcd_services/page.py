@@ -55,6 +55,9 @@ def verdict_of(run: Run) -> Verdict:
 
 def render_time(cell: Cell) -> str:
     text = render_cell([verdict_of(run) for run in cell.runs])
+    if cell.is_varying_pass:
+        failed = sum(run.result == "failed" for run in cell.real)
+        return f"**varies: {text.strip('*').removeprefix('varies: ')}; fails ({failed} of {len(cell.real)} real runs)**"
     return f"{text}, **but a real run failed**" if cell.fails_only_for_real else text
 
 
@@ -69,11 +72,19 @@ def times_table(results: Results, variant: str) -> list[str]:
     return [table(header, lines)] if lines else []
 
 
+def describe_confirmed(cells: list[Cell]) -> str:
+    if not cells:
+        return "-"
+    text = f"{sum(cell.is_confirmed for cell in cells)} of {len(cells)}"
+    varying = sum(cell.is_varying_pass for cell in cells)
+    return f"{text}; {varying} varying" if varying else text
+
+
 def count_confirmed(cells: list[Cell]) -> list[str]:
     """Returns one table cell for the passes, and one for the failures."""
     passes = [cell for cell in cells if not cell.count("failed")]
     failures = [cell for cell in cells if cell.count("failed")]
-    return [f"{sum(cell.is_confirmed for cell in part)} of {len(part)}" if part else "-" for part in (passes, failures)]
+    return [describe_confirmed(passes), describe_confirmed(failures)]
 
 
 def comparison_table(results: Results) -> list[str]:

@@ -1,9 +1,11 @@
-"""What a run has observed. The files are replaced atomically, so that a run can resume after any interruption."""
+"""What a run has observed."""
 
 import json
 import threading
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+
+from etcd_tables.records import write_json
 
 from .catalog import MAX_RUNS, PROGRAMS, ROUNDS, Service, services
 
@@ -46,8 +48,17 @@ class Cell:
         return real.cause in causes or (real.cause == "check" and "failover" in causes)
 
     @property
-    def is_confirmed(self) -> bool:
+    def has_agreeing_run(self) -> bool:
         return any(self.is_confirmed_by(run) for run in self.real)
+
+    @property
+    def is_confirmed(self) -> bool:
+        """One real failure confirms a failure, but refutes a pass however many real runs agree with it."""
+        return self.has_agreeing_run and not self.fails_only_for_real
+
+    @property
+    def is_varying_pass(self) -> bool:
+        return self.has_agreeing_run and self.fails_only_for_real
 
     @property
     def is_untested(self) -> bool:
@@ -65,7 +76,7 @@ class Cell:
     @property
     def needs_real(self) -> bool:
         """A result can depend on the member that a request happens to reach."""
-        return not self.is_confirmed and len(self.real) < MAX_RUNS
+        return not self.has_agreeing_run and len(self.real) < MAX_RUNS
 
     def to_resume(self) -> "Cell":
         """Keeps every verdict, so that resuming cannot replace an unwelcome one. A pause is the machine's fault."""
@@ -97,22 +108,6 @@ class Results:
 
     def __bool__(self) -> bool:
         return bool(self.rows)
-
-
-def write_json(path: Path, value: object) -> None:
-    new = path.with_suffix(".new")
-    new.write_text(json.dumps(value))
-    new.replace(path)
-
-
-def save_versions(versions: dict[str, str], records: Path) -> None:
-    """A resumed run lists every version that has taken part."""
-    path = records / "versions.json"
-    saved = json.loads(path.read_text()) if path.exists() else {}
-    for name, version in versions.items():
-        if version not in saved.setdefault(name, version).split("; "):
-            saved[name] += f"; {version}"
-    write_json(path, saved)
 
 
 def save_cells(cells: Row, directory: Path) -> None:

@@ -9,6 +9,7 @@ from etcd_services.results import Cell, Results, Run
 from etcd_tables import evidence
 from etcd_tables.markdown import replace_generated
 from etcd_tables.prepare import ROOT
+from etcd_tables.records import save_versions
 
 TRAEFIK = Service("traefik", "defaults")
 PASSED = Run("passed", "{} s", 2)
@@ -70,7 +71,7 @@ def measure(monkeypatch, tmp_path):
     ("drilled", "real", "text", "doubt"),
     [
         ([PASSED], [PASSED], "2 s", None),
-        ([PASSED] * 3, [FAILED, PASSED], "2 s, **but a real run failed**", None),
+        ([PASSED] * 3, [FAILED, PASSED], "**varies: 2 s; fails (1 of 2 real runs)**", None),
         ([PASSED] * 3, [FAILED] * 3, "2 s, **but a real run failed**", UNCONFIRMED),
         ([PASSED, FAILED, FAILED], [FAILED], "**varies: 2 s (1 of 3); fails (2 of 3)**", None),
         ([PASSED], [UNTESTED] * 3, "2 s", UNCONFIRMED),
@@ -125,7 +126,7 @@ def test_resuming_drops_a_pause_but_keeps_a_doubt_about_the_service(measure):
 
 def test_a_resumed_run_lists_each_version_once(tmp_path):
     for versions in {"etcd": "3.5", "vault": "2"}, {"etcd": "3.6"}, {"etcd": "3.5"}:
-        results.save_versions(versions, tmp_path)
+        save_versions(versions, tmp_path)
     assert results.load(tmp_path).versions == {"etcd": "3.5; 3.6", "vault": "2"}
 
 
@@ -138,7 +139,7 @@ def test_a_contradiction_is_shown_even_if_a_later_run_agrees():
     row = {"dead-host": Cell([PASSED], [FAILED, PASSED]), "election": Cell([FAILED], [PASSED])}
     text = page.render_details(Results(rows={TRAEFIK: row}))
     assert "| Traefik, defaults | dead-host | passed | failed: stuck on etcd1; passed |" in text
-    assert "| Total |  | 1 of 1 | 0 of 1 |" in text
+    assert "| Total |  | 0 of 1; 1 varying | 0 of 1 |" in text
     assert "dead-host (1 of 2 real runs), election |" in page.render_failures(Results(rows={TRAEFIK: row}))
 
 
@@ -153,7 +154,7 @@ def test_a_failed_round_is_listed_under_its_worst_cause():
 def test_only_complete_results_replace_the_tables(tmp_path):
     rows = {service: {name: Cell([FAILED]) for name in ROUNDS} for service in catalog.services(list(PROGRAMS))}
     rows[TRAEFIK]["dead-host"].real = [FAILED]
-    results.save_versions({"traefik": "9.9"}, tmp_path)
+    save_versions({"traefik": "9.9"}, tmp_path)
     for service, row in rows.items():
         (tmp_path / service.name).mkdir()
         results.save_cells(row, tmp_path / service.name)

@@ -1,4 +1,4 @@
-# Measures the tables of docs/evidence/etcd-clients.md and docs/evidence/etcd-services.md on fresh runners.
+# Measures the tables of etcd-clients.md, etcd-services.md and etcd-leaders.md in docs/evidence on fresh runners.
 name: etcd-clients
 on:
   schedule:
@@ -44,3 +44,18 @@ jobs:
           path: |
             docs/evidence/etcd-services.md
             target/etcd-services/records/
+  leaders:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/setup
+      - name: Drill the leaders
+        run: scripts/etcd-leaders >>"$GITHUB_STEP_SUMMARY"
+      - uses: actions/upload-artifact@v7
+        if: always()
+        with:
+          name: etcd-leaders
+          path: |
+            docs/evidence/etcd-leaders.md
+            target/etcd-leaders/records/

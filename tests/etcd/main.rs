@@ -35,6 +35,7 @@ testkit::shell_modules!(
     guide,
     json_fields,
     known_bugs,
+    leader_table,
     pasted_input,
     real_failures,
     service_table,

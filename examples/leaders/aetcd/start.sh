@@ -1,0 +1,2 @@
+#!/bin/sh
+exec python3 aetcd_leader.py

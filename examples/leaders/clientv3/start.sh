@@ -1,0 +1,2 @@
+#!/bin/sh
+exec env PATH="$PATH:." clientv3-leader

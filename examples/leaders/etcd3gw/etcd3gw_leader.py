@@ -1,0 +1,50 @@
+"""Runs a job under etcd3gw's lock, and exits when the lock is lost. Set FIXED=1 to add a local timer."""
+
+import os
+import signal
+import time
+from contextlib import suppress
+from http.server import HTTPServer, SimpleHTTPRequestHandler
+from threading import Thread
+
+from etcd3gw.client import Etcd3Client
+from etcd3gw.exceptions import Etcd3Exception
+from etcd3gw.lock import Lock
+
+TTL = 10
+IS_FIXED = bool(os.environ.get("FIXED"))
+
+
+def start_job() -> None:
+    Thread(target=HTTPServer(("127.0.0.1", 8000), SimpleHTTPRequestHandler).serve_forever, daemon=True).start()
+
+
+def lead_as_documented(lock: Lock) -> None:
+    start_job()
+    while lock.is_acquired():
+        lock.refresh()
+        time.sleep(1)
+
+
+def lead_with_timer(lock: Lock) -> None:
+    """SIGALRM ends the process before the lease can expire."""
+    signal.alarm(TTL - 3)
+    start_job()
+    while True:
+        with suppress(Etcd3Exception):
+            if lock.refresh() <= 0:
+                return
+            signal.alarm(TTL - 3)
+        time.sleep(1)
+
+
+host, port = os.environ["ETCD_ENDPOINTS"].split(",")[0].rsplit(":", 1)
+client = Etcd3Client(host, int(port), timeout=1 if IS_FIXED else None)
+job_lock = client.lock("job", ttl=TTL)
+# `with job_lock:` would try only once, and run the job without the lock.
+while not job_lock.acquire():
+    time.sleep(1)
+if IS_FIXED:
+    lead_with_timer(job_lock)
+else:
+    lead_as_documented(job_lock)

@@ -1,0 +1,2 @@
+#!/bin/sh
+exec python3 etcd3_leader.py

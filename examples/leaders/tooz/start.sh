@@ -1,0 +1,2 @@
+#!/bin/sh
+exec python3 tooz_leader.py

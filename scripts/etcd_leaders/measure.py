@@ -1,0 +1,115 @@
+"""Measures the runs that RECORDS lacks, as root in private namespaces.
+
+    python3 -m etcd_leaders.measure PLAYDEAD PROGRAMS ROUNDS RUNS JOBS RECORDS
+
+The number of runs does not depend on their results. Only a run without a verdict is repeated.
+"""
+
+import itertools
+import json
+import signal
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from etcd_tables.command import INTERRUPTED, give_to_owner
+from etcd_tables.lab import in_lab
+from etcd_tables.prepare import python_module, run_isolated
+
+from .catalog import METHODS, Service, services
+from .example import prepared
+from .results import Run, load_runs, save_run
+
+MAX_ATTEMPTS = 3
+IS_INTERRUPTED = threading.Event()
+
+
+def read_verdict(record: Path) -> Run | None:
+    path = record / "events.jsonl"
+    events = [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
+    for event in events:
+        if event["event"] != "round" or event["result"] not in ("passed", "failed"):
+            continue
+        if event["result"] == "passed" and event["step_down_unseen"]:
+            return Run("step-down-unseen")
+        return Run(event["code"], event["both_led_ms"] / 1000)
+    return None
+
+
+@dataclass(frozen=True)
+class Task:
+    """One run of one round."""
+
+    playdead: str
+    service: Service
+    round: str
+    method: str
+    directory: Path
+
+    def create_log(self) -> Path:
+        for number in itertools.count(1):
+            log = self.directory / f"{self.method}-{number}.log"
+            with suppress(FileExistsError):
+                log.touch(exist_ok=False)
+                break
+        return log
+
+    def run_drill(self, record: Path) -> None:
+        with prepared(self.service, self.playdead) as example, open(f"{record}.log", "w") as log:
+            command = ["./drill.sh", "--jobs=1", f"--kinds={self.round}", f"--out={record}"]
+            if example.user != "root":
+                command.append(f"--user={example.user}")
+            subprocess.run(command, cwd=example.directory, env=example.environment, stdout=log, stderr=log, check=False)
+        if run := read_verdict(record):
+            save_run(run, record)
+
+    def run_real(self, record: Path) -> None:
+        arguments = [self.playdead, self.service.name, self.round, str(record)]
+        with suppress(subprocess.CalledProcessError):
+            run_isolated(*in_lab(self.playdead), *python_module("etcd_leaders.real"), *arguments)
+
+    def measure(self) -> None:
+        for _ in range(MAX_ATTEMPTS):
+            if IS_INTERRUPTED.is_set():
+                return
+            record = self.create_log().with_suffix("")
+            if self.method == "drill":
+                self.run_drill(record)
+            else:
+                self.run_real(record)
+            if record.with_suffix(".json").exists():
+                print(f"{self.service.name}: finished {self.round} ({self.method})", file=sys.stderr)
+                return
+
+
+def missing_tasks(playdead: str, programs: list[str], rounds: list[str], runs: int, records: Path) -> list[Task]:
+    """Neighbours in the list are different services, so that the heaviest one does not run beside itself."""
+    tasks = []
+    for number, name, method, service in itertools.product(range(runs), rounds, METHODS, services(programs)):
+        directory = records / service.name / name
+        directory.mkdir(parents=True, exist_ok=True)
+        if number >= len(load_runs(directory, method)):
+            tasks.append(Task(playdead, service, name, method, directory))
+    return tasks
+
+
+def main() -> None:
+    playdead, programs, rounds, runs, jobs, directory = sys.argv[1:]
+    records = Path(directory)
+    signal.signal(signal.SIGINT, lambda *_: IS_INTERRUPTED.set())
+    try:
+        tasks = missing_tasks(playdead, programs.split(","), rounds.split(","), int(runs), records)
+        with ThreadPoolExecutor(int(jobs)) as pool:
+            list(pool.map(Task.measure, tasks))
+    finally:
+        give_to_owner(records)
+    if IS_INTERRUPTED.is_set():
+        sys.exit(INTERRUPTED)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,163 @@
+"""Repeats a round without drill and without playdead's rules. Run it under `in-lab`.
+
+    python3 -m etcd_leaders.real PLAYDEAD SERVICE ROUND RECORD
+
+It writes RECORD.log, and RECORD.json if there is a verdict. The failures last as long as drill's.
+"""
+
+import sys
+import tempfile
+import time
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+
+from etcd_tables.command import INTERRUPTED
+from etcd_tables.lab import Lab, wait_until
+
+from .catalog import PROGRAMS, services
+from .example import prepared
+from .host import Host
+from .results import Run, save_run
+from .terms import overlap
+
+START_TIMEOUT = 90
+# The times of drill's rounds, in seconds.
+SETTLE_TIME = 3
+AFTER_TAKEOVER = 4
+TAKEOVER_MARGIN = 15
+OUTAGE_MARGIN = 5
+WATCH_MARGIN = 10
+BLIP = 0.2
+BLIP_PERIOD = 3
+
+
+class BrokenRuleError(Exception):
+    """Ends a round. Its argument is drill's code for the rule."""
+
+
+@dataclass(frozen=True)
+class Pair:
+    lab: Lab
+    # The roles before the failure.
+    leader: Host
+    standby: Host
+    ttl: int
+
+    def start(self) -> bool:
+        self.leader.start()
+        if not wait_until(self.leader.leads, START_TIMEOUT):
+            return False
+        self.standby.start()
+        if not wait_until(lambda: self.standby.has_connection_to_etcd() and self.standby.is_ready(), START_TIMEOUT):
+            return False
+        time.sleep(SETTLE_TIME)
+        return self.leader.leads() and not self.standby.leads()
+
+    def require_takeover(self, host: Host) -> None:
+        if not wait_until(host.leads, self.ttl + TAKEOVER_MARGIN):
+            raise BrokenRuleError("no-leader")
+        time.sleep(AFTER_TAKEOVER)
+
+    def watch_and_kill(self) -> None:
+        """Some defects appear only when the killed leader returns."""
+        time.sleep(self.ttl + WATCH_MARGIN)
+        if not wait_until(lambda: self.leader.leads() or self.standby.leads(), TAKEOVER_MARGIN - WATCH_MARGIN):
+            raise BrokenRuleError("no-leader")
+        victim = self.leader if self.leader.leads() else self.standby
+        survivor = self.standby if victim is self.leader else self.leader
+        if survivor.leads():
+            return
+        if not wait_until(survivor.is_ready, START_TIMEOUT):
+            raise BrokenRuleError("not-rejoined")
+
+        victim.kill()
+        self.require_takeover(survivor)
+        victim.start()
+        time.sleep(WATCH_MARGIN)
+
+
+def leader_cut_off(pair: Pair) -> None:
+    pair.leader.unplug()
+    pair.require_takeover(pair.standby)
+    pair.leader.plug()
+    pair.watch_and_kill()
+
+
+def leader_frozen(pair: Pair) -> None:
+    pair.leader.freeze()
+    pair.require_takeover(pair.standby)
+    pair.leader.thaw()
+    pair.watch_and_kill()
+
+
+def standby_cut_off(pair: Pair) -> None:
+    pair.standby.unplug()
+    time.sleep(pair.ttl + OUTAGE_MARGIN)
+    pair.standby.plug()
+    pair.watch_and_kill()
+
+
+def both_alone(pair: Pair) -> None:
+    pair.lab.act("kill", "all")
+    time.sleep(2 * pair.ttl + OUTAGE_MARGIN)
+    pair.lab.act("start", "all")
+    pair.lab.wait_for_quorum()
+    pair.watch_and_kill()
+
+
+def leader_blips(pair: Pair) -> None:
+    end = time.monotonic() + 2 * pair.ttl
+    while time.monotonic() < end:
+        pair.leader.abort_connections(BLIP)
+        time.sleep(BLIP_PERIOD - BLIP)
+    time.sleep(pair.ttl)
+    if any(check.leads for check in pair.standby.checks):
+        raise BrokenRuleError("needless-takeover")
+    if not pair.leader.leads():
+        raise BrokenRuleError("no-leader")
+
+
+FAILURES = {
+    "leader-cut-off": leader_cut_off,
+    "leader-frozen": leader_frozen,
+    "standby-cut-off": standby_cut_off,
+    "both-alone": both_alone,
+    "leader-blips": leader_blips,
+}
+
+
+def run_round(pair: Pair, name: str) -> Run:
+    code = "ok"
+    try:
+        FAILURES[name](pair)
+    except BrokenRuleError as error:
+        code = str(error)
+    both_led = overlap(pair.leader.checks, pair.standby.checks)
+    return Run("two-leaders" if both_led else code, both_led)
+
+
+def main() -> None:
+    playdead, service_name, name, record = sys.argv[1:]
+    service = next(service for service in services(list(PROGRAMS)) if service.name == service_name)
+    # `in-lab` removes the files.
+    shared = Path(tempfile.mkdtemp())
+    shared.chmod(0o777)
+    with (
+        prepared(service, playdead) as example,
+        open(f"{record}.log", "a") as log,
+        closing(Host("copy1", "10.77.0.21", example, shared, log)) as first,
+        closing(Host("copy2", "10.77.0.22", example, shared, log)) as second,
+    ):
+        pair = Pair(Lab(playdead), first, second, example.ttl)
+        if pair.start():
+            save_run(run_round(pair, name), Path(record))
+        else:
+            print("the copies did not become a leader and a standby", file=log)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except KeyboardInterrupt:
+        sys.exit(INTERRUPTED)

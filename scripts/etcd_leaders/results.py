@@ -1,0 +1,64 @@
+"""What a run has observed. Each run of a round has its own file, so that a measurement can resume at any point."""
+
+import json
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+from etcd_tables.records import write_json
+
+from .catalog import METHODS, PROGRAMS, ROUNDS, Service, services
+
+PASSES = ("ok", "step-down-unseen")
+
+
+@dataclass(frozen=True)
+class Run:
+    # One of PASSES, or drill's code for the rule that was broken. A run without a verdict is not saved.
+    code: str
+    both_led: float = 0
+
+    @property
+    def has_failed(self) -> bool:
+        return self.code not in PASSES
+
+
+@dataclass(frozen=True)
+class Cell:
+    drill: list[Run]
+    real: list[Run]
+
+    def doubt(self) -> str | None:
+        if not self.drill or not self.real:
+            return "untested"
+        if {run.code for run in self.drill if run.has_failed} - {run.code for run in self.real}:
+            return "not confirmed by the real failure"
+        return None
+
+
+@dataclass
+class Results:
+    versions: dict[str, str]
+    # The cells of each service, by their rounds.
+    rows: dict[Service, dict[str, Cell]] = field(default_factory=dict)
+
+    def __bool__(self) -> bool:
+        return bool(self.rows)
+
+
+def save_run(run: Run, record: Path) -> None:
+    write_json(record.with_suffix(".json"), asdict(run))
+
+
+def load_runs(directory: Path, method: str) -> list[Run]:
+    return [Run(**json.loads(path.read_text())) for path in sorted(directory.glob(f"{method}-*.json"))]
+
+
+def load(records: Path) -> Results:
+    results = Results(json.loads((records / "versions.json").read_text()))
+    for service in services(list(PROGRAMS)):
+        for name in ROUNDS:
+            directory = records / service.name / name
+            if directory.exists():
+                runs = {method: load_runs(directory, method) for method in METHODS}
+                results.rows.setdefault(service, {})[name] = Cell(**runs)
+    return results

@@ -1,0 +1,103 @@
+"""From checks and drill's rounds to the table. tests/etcd/leader_table.sh runs these tests."""
+
+import json
+
+import pytest
+from etcd_leaders import catalog, measure, page, results
+from etcd_leaders.__main__ import report
+from etcd_leaders.catalog import PROGRAMS, ROUNDS, Service
+from etcd_leaders.results import Cell, Results, Run
+from etcd_leaders.terms import Check, overlap
+from etcd_tables import evidence
+from etcd_tables.markdown import replace_generated
+from etcd_tables.prepare import ROOT
+
+OK = Run("ok")
+TWO = Run("two-leaders", 4)
+UNSEEN = Run("step-down-unseen")
+UNCONFIRMED = "not confirmed by the real failure"
+VERSIONS = {"etcd": "3.5", "playdead": "0.7"}
+
+
+def checks(answers, duration=0.25):
+    return [Check(second, second + duration, answer == "L") for second, answer in enumerate(answers)]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "seconds"),
+    [
+        ("LLL...", "...LLL", 0),
+        # Two checks that run at the same time may have seen a clean hand-over.
+        ("LLLL..", "...LLL", 0),
+        ("LLLLL.", "...LLL", 0.75),
+        ("LL..LL", "..LL..", 0),
+        ("LLL.LL", "LLLLLL", 2.5),
+    ],
+)
+def test_an_overlap_lies_between_checks_of_both_copies(first, second, seconds):
+    assert overlap(checks(first), checks(second)) == overlap(checks(second), checks(first)) == seconds
+
+
+@pytest.mark.parametrize(
+    ("cell", "text", "doubt"),
+    [
+        (Cell([OK, OK], [OK]), "ok", None),
+        (Cell([TWO], [Run("two-leaders", 25)]), "**two leaders for 4-25 s**", None),
+        (Cell([OK, OK], [OK, TWO]), "**two leaders for 4 s** (drill 0 of 2, real 1 of 2)", None),
+        (Cell([OK], [Run("two-leaders", 0.01)]), "**two leaders for 0.1 s** (drill 0 of 1, real 1 of 1)", None),
+        (Cell([TWO], [OK]), "**two leaders for 4 s** (drill 1 of 1, real 0 of 1)", UNCONFIRMED),
+        (Cell([UNSEEN], [OK]), "unknown: the leader's checks time out", None),
+        (Cell([OK], []), "**untested**", "untested"),
+        (Cell([], [OK]), "**untested**", "untested"),
+    ],
+)
+def test_a_cell_passes_only_if_every_run_does(cell, text, doubt):
+    assert page.render_cell(cell) == text
+    assert cell.doubt() == doubt
+
+
+@pytest.mark.parametrize(
+    ("result", "code", "is_unseen", "expected"),
+    [
+        ("passed", "ok", False, Run("ok", 2)),
+        ("passed", "ok", True, UNSEEN),
+        ("failed", "two-leaders", True, Run("two-leaders", 2)),
+        ("untested", "paused", False, None),
+    ],
+)
+def test_only_a_verdict_of_drill_is_a_run(tmp_path, result, code, is_unseen, expected):
+    event = {"event": "round", "result": result, "code": code, "step_down_unseen": is_unseen, "both_led_ms": 2000}
+    (tmp_path / "events.jsonl").write_text(json.dumps(event))
+    assert measure.read_verdict(tmp_path) == expected
+
+
+def test_resuming_adds_only_the_missing_runs(tmp_path):
+    def missing(runs):
+        return [task.method for task in measure.missing_tasks("playdead", ["vault"], ["both-alone"], runs, tmp_path)]
+
+    assert missing(1) == ["drill", "real"]
+    results.save_run(TWO, tmp_path / "vault/both-alone/drill-1")
+    assert missing(1) == ["real"]
+    assert missing(2) == ["real", "drill", "real"]
+
+
+@pytest.mark.parametrize(
+    ("cell", "exit_code", "parts"), [(Cell([TWO], [TWO]), 0, 2), (Cell([TWO], [OK]), 3, 0), (None, 0, 0)]
+)
+def test_only_complete_and_confirmed_results_replace_the_tables(monkeypatch, cell, exit_code, parts):
+    old = (ROOT / "docs/evidence/etcd-leaders.md").read_text()
+    published = []
+    monkeypatch.setattr(evidence, "publish", lambda _, *part: published.append(replace_generated(old, *part)))
+
+    rows = {service: dict.fromkeys(ROUNDS, Cell([OK], [OK])) for service in catalog.services(list(PROGRAMS))}
+    row = rows[Service("tooz", is_fixed=True)]
+    if cell:
+        row["both-alone"] = cell
+    else:
+        del row["both-alone"]
+    assert report(Results(VERSIONS, rows)) == exit_code
+    assert len(published) == parts
+
+
+def test_every_example_is_measured():
+    assert {path.parent.name for path in ROOT.glob("examples/leaders/*/drill.sh")} == set(PROGRAMS)

@@ -1,0 +1,37 @@
+#!/usr/bin/env bash
+# `scripts/etcd-leaders` and the folders of examples/leaders. Only the script itself measures all of them.
+
+source "$TESTS/kit/src/cluster.sh"
+
+# The script installs into its own clone, and may update that clone's page.
+mkdir -p target/tools docs/evidence
+cp -R "$REPOSITORY"/{scripts,examples} .
+
+test_observations_become_the_table() {
+  cp "$REPOSITORY/docs/evidence/etcd-leaders.md" docs/evidence
+  mkdir /run/pytest
+  TMPDIR=/run/pytest PYTHONPATH=scripts /usr/bin/python3 -B -m pytest -q -p no:cacheprovider scripts/etcd_leaders/tests
+}
+
+# tier: slow
+test_bad_input_gets_one_line_and_exit_code_2() {
+  refused() {
+    ends 2 scripts/etcd-leaders "${@:2}"
+    says "$1"
+    [ "$(wc -l <<<"$said")" = 1 ]
+  }
+  refused "invalid choice: 'nginx'" --program nginx
+  refused "invalid choice: 'dead-host'" --round dead-host
+  refused '"0" is not a positive number' --runs 0
+  refused '/run has no readable results' --resume /run
+  echo '{}' >versions.json
+  refused '. has no finished run' --from .
+}
+
+# tier: extra
+test_a_plain_lock_has_two_leaders_in_a_drill_and_under_the_real_failure() {
+  ln -s "$REPOSITORY/target/tools/etcd-trixie" target/tools
+  ends 0 scripts/etcd-leaders --playdead "$PLAYDEAD" --program etcdctl-lock --round leader-cut-off --runs 1
+  grep -E '^\| etcdctl lock \| \*\*two leaders for [0-9-]+ s\*\* \| - ' <<<"$said" || fail "$said"
+  says '| etcdctl lock, fixed | ok | - '
+}

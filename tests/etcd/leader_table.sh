@@ -35,3 +35,17 @@ test_a_plain_lock_has_two_leaders_in_a_drill_and_under_the_real_failure() {
   grep -E '^\| etcdctl lock \| \*\*two leaders for [0-9-]+ s\*\* \| - ' <<<"$said" || fail "$said"
   says '| etcdctl lock, fixed | ok | - '
 }
+
+# tier: extra
+test_the_drill_in_the_readme_finds_the_two_leaders_that_it_shows() {
+  # Drops the timeline and the duration, which vary between runs.
+  results() { sed -nE 's/^([a-z-]*) +(copy[12])  [^|]*\|.*  /\1 \2 /; T; s/[0-9.]+ s/N s/; p'; }
+  shown=$(sed -n '/^\$ playdead drill --etcd --leads/,/^```/p' "$REPOSITORY/README.md")
+  command=$(sed '1s/^\$ //; /[^\\]$/q' <<<"$shown")
+  expected=$(results <<<"$shown")
+  [[ $expected = *'FAILED: two leaders'* ]]
+
+  cd examples/leaders/etcdctl-lock
+  eval "ends 3 $command"
+  [ "$(results <<<"$said")" = "$expected" ] || fail "$said"
+}

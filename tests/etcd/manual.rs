@@ -1,19 +1,43 @@
 //! Runs the examples in the README and the guides.
 
-use testkit::manual::code_blocks;
+use testkit::manual::{code_block, code_blocks};
 use testkit::shell::Script;
 
-#[test]
-fn readme_examples_print_what_they_show() {
-    let blocks = code_blocks(include_str!("../../README.md"), "console");
-    let examples: Vec<_> = blocks.flat_map(|block| block.strip_prefix("$ ").unwrap().split("\n$ ")).collect();
-    assert!(!examples.is_empty());
-    for example in examples {
-        let (command, output) = example.trim_end().split_once('\n').unwrap();
+const README: &str = include_str!("../../README.md");
+const FAULTS_GUIDE: &str = include_str!("../../docs/do/faults.md");
+
+/// The command, exit code and output of each step in a console block. Only a curl error stands for a nonzero code.
+fn steps_of(block: &str) -> Vec<&str> {
+    let mut steps = Vec::new();
+    for step in block.strip_prefix("$ ").unwrap().split("\n$ ") {
+        let (command, output) = step.trim_end().split_once('\n').unwrap();
         let curl_error = output.split_once("curl: (").and_then(|(_, rest)| rest.split_once(')'));
         let exit_code = curl_error.map_or("0", |(code, _)| code);
-        Script::new("tests/etcd/manual.sh", "prints_what_it_shows").args(&[command, exit_code, output]).run();
+        steps.extend([command, exit_code, output]);
     }
+    steps
+}
+
+/// `service_table.sh` and `leader_table.sh` run the README's two drills.
+#[test]
+fn lab_example_in_the_readme_prints_what_it_shows() {
+    let blocks: Vec<_> = code_blocks(README, "console").filter(|block| !block.contains("playdead drill")).collect();
+    assert_eq!(blocks, [code_block(README, "playdead lab up")], "an example has no test");
+    Script::new("tests/etcd/manual.sh", "steps_print_what_they_show").args(&steps_of(blocks[0])).run();
+}
+
+#[test]
+fn namespace_example_prints_what_it_shows() {
+    let setup = code_block(FAULTS_GUIDE, "ip netns add demo");
+    let steps = steps_of(code_block(FAULTS_GUIDE, "--netns demo"));
+    Script::new("tests/etcd/manual.sh", "steps_work_in_own_namespace").args(&[&[setup], &steps[..]].concat()).run();
+}
+
+#[test]
+fn example_without_a_server_prints_what_it_shows() {
+    let steps = steps_of(code_block(FAULTS_GUIDE, "--scope command -- curl"));
+    assert_eq!(steps.len(), 3, "expected one command");
+    Script::new("tests/etcd/manual.sh", "prints_what_it_shows").args(&steps).run();
 }
 
 /// curl also exits with 28 when the kernel gives up, which `tcp_syn_retries` brings forward to about 15 s.

@@ -52,7 +52,7 @@ test_a_job_outlives_its_lock_in_a_drill_and_under_the_real_failure() {
 # tier: extra
 test_the_drill_in_the_readme_has_the_results_that_it_shows() {
   results() { sed -nE 's/^([a-z-]+) +etcd[1-3] .* (ok|FAILED|UNTESTED)[,:].*/\1 \2/p' | uniq; }
-  shown=$(sed -n '/^\$ playdead drill --etcd/,/^```/p' "$REPOSITORY/README.md")
+  shown=$(sed -n '/^\$ playdead drill --etcd --kinds/,/^```/p' "$REPOSITORY/README.md")
   command=$(sed '1s/^\$ //; /[^\\]$/q' <<<"$shown")
   expected=$(results <<<"$shown")
   [ -n "$expected" ]

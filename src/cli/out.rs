@@ -115,12 +115,6 @@ pub(super) fn notes(notes: &[impl std::fmt::Display]) {
     }
 }
 
-/// Prints a note to stderr, and below it a command on a line of its own, so that it is easy to copy.
-pub(super) fn suggestion(text: &str, command: &str) {
-    note(&format!("{text}:"));
-    let _ = write(io::stderr().lock(), &plain(&format!("  {command}\n")));
-}
-
 pub(super) fn warnings(texts: &[String]) {
     for text in texts {
         error(&format!("warning: {text}"));

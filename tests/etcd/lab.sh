@@ -90,12 +90,12 @@ test_root_without_sudo_or_curl_can_paste_the_commands_that_up_suggests() {
   playdead lab down --purge
 }
 
-test_up_suggests_nothing_on_stdout_or_with_json() {
-  playdead lab up --etcd 1 --heartbeat-interval 50 >stdout
-  [[ $(tail -n 1 stdout) = 'quorum after '* ]] || fail "$(<stdout)"
-  playdead lab down --purge
-  playdead lab up --etcd 1 --heartbeat-interval 50 --json 2>stderr
+test_a_script_gets_no_suggestions_on_stderr_or_with_json() {
+  playdead lab up --etcd 1 --heartbeat-interval 50 >/dev/null 2>stderr
   prints_nothing cat stderr
+  playdead lab down --purge
+  ends 0 playdead lab up --etcd 1 --heartbeat-interval 50 --json
+  [[ $said != *'lab down'* ]] || fail "$said"
   playdead lab down --purge
 }
 

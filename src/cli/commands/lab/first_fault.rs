@@ -1,14 +1,15 @@
 //! The commands that `lab up` suggests. They must work when pasted into the shell that ran `lab up`.
 
-use crate::cli::out;
 use crate::lab::{DEFAULT_NAME, Node, Role};
 use crate::linux::process::tool::find_on_path;
 use crate::linux::rights::is_started_for_other_user;
 use crate::shell;
 
-/// Suggests a fault to try, and the command that removes the lab.
-pub(super) fn suggest(lab: &str, nodes: &[Node]) {
-    let Some(Node { name: member, addresses, .. }) = nodes.iter().find(|node| node.role.is_etcd()) else { return };
+/// Returns a fault to try, and the command that removes the lab.
+pub(super) fn suggestions(lab: &str, nodes: &[Node]) -> String {
+    let Some(Node { name: member, addresses, .. }) = nodes.iter().find(|node| node.role.is_etcd()) else {
+        return String::new();
+    };
     let agent = Role::Agent;
     // playdead may not be on the `PATH`.
     let playdead = shell::quote(std::env::args_os().next().unwrap_or_else(|| "playdead".into()));
@@ -21,9 +22,12 @@ pub(super) fn suggest(lab: &str, nodes: &[Node]) {
     };
     // A fault calls sudo itself. Without the lab's name, the nodes could be those of another lab or of a nodes file.
     let fault = format!("{playdead} dead-host {lab}/{member} --node {lab}/{agent} --inside -- {client}");
-    out::suggestion(&format!("to see a client time out while {member} looks dead, run"), &fault);
 
     let sudo = if is_started_for_other_user() { "sudo " } else { "" };
     let option = if lab == DEFAULT_NAME { String::new() } else { format!(" --lab {lab}") };
-    out::suggestion("to remove the lab, run", &format!("{sudo}{playdead} lab down{option}"));
+    let removal = format!("{sudo}{playdead} lab down{option}");
+
+    format!(
+        "\nto see a client time out while {member} looks dead, run:\n  {fault}\nto remove the lab, run:\n  {removal}\n"
+    )
 }

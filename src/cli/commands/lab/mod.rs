@@ -70,12 +70,7 @@ fn run_up(args: &UpArgs, name: &str, json: bool) -> Result<ExitCode> {
     if cancelled.load(Ordering::Relaxed) {
         return Err(made.undo(&anyhow!("interrupted")));
     }
-
-    let code = show::made(name, &made.nodes, &made.etcd, quorum_after).print(json)?;
-    if !json {
-        first_fault::suggest(name, &made.nodes);
-    }
-    Ok(code)
+    show::made(name, &made.nodes, &made.etcd, quorum_after).print(json)
 }
 
 /// Removes only the named or default lab, so that a second `down` cannot remove another.

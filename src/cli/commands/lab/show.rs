@@ -51,6 +51,7 @@ pub(super) fn made(lab: &str, nodes: &[Node], etcd: &EtcdBinary, quorum_after: D
     let mut text = table::text(&table);
     let _ = writeln!(text, "started etcd {} ({path})", etcd.version.as_deref().unwrap_or("of unknown version"));
     let _ = writeln!(text, "quorum after {seconds:.1} s; logs in {}", logs.display());
+    text += &super::first_fault::suggestions(lab, nodes);
 
     let nodes: Vec<_> = nodes.iter().map(node_json).collect();
     let document = json!({

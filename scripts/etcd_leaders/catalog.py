@@ -29,7 +29,7 @@ PROGRAMS = {
         "etcdctl lock",
         10,
         "**None** while it runs a command",
-        "A script starts the job 3 s late, and stops it when etcdctl exits",
+        "`--ttl 15 --keepalive-timeout 1s`. A script starts the job 3 s late, and stops it when etcdctl exits",
         fixed_ttl=15,
     ),
     "clientv3": Program("Go clientv3", 10, "`Session.Done()`", "The winner waits 2 s"),

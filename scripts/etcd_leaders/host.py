@@ -12,7 +12,7 @@ from typing import TextIO
 from etcd_tables.lab import ADDRESSES, endpoint_of
 
 from .example import Example
-from .terms import Check
+from .terms import Check, longest_pause
 
 CHECK_INTERVAL = 0.1
 CHECK_TIMEOUT = 3
@@ -130,6 +130,9 @@ class Host:
     def leads(self) -> bool:
         return bool(self.checks) and self.checks[-1].leads
 
+    def was_observed_throughout(self) -> bool:
+        return all(thread.is_alive() for thread in self.threads) and longest_pause(self.checks) < CHECK_TIMEOUT
+
     def is_ready(self) -> bool:
         return not (self.example.directory / "is-ready.sh").exists() or self.succeeds("./is-ready.sh")
 
@@ -168,9 +171,11 @@ class Host:
         self.note("plugged in")
         ip("lab-switch", "link", "set", self.name, "master", "br0")
 
-    def abort_connections(self, duration: float) -> None:
-        """New connections to etcd fail for `duration` seconds."""
+    def abort_connections(self, duration: float) -> int:
+        """Returns the number of aborted connections. New ones fail for `duration` seconds."""
         ip(self.name, "route", "add", "unreachable", MEMBERS)
-        subprocess.run(["ss", "-N", self.name, "--kill", "--tcp", "dst", MEMBERS], capture_output=True, check=True)
+        command = ["ss", "-N", self.name, "--no-header", "--kill", "--tcp", "dst", MEMBERS]
+        aborted = subprocess.check_output(command, stderr=subprocess.DEVNULL).splitlines()
         time.sleep(duration)
         ip(self.name, "route", "delete", "unreachable", MEMBERS)
+        return len(aborted)

@@ -6,12 +6,14 @@ from .catalog import PROGRAMS, ROUNDS, services
 from .results import Cell, Results, Run
 
 # By drill's codes. The worst comes first.
-FAILURES = {
+SYMPTOMS = {
     "two-leaders": "two leaders",
     "no-leader": "no leader",
     "not-rejoined": "no standby",
     "needless-takeover": "needless takeover",
 }
+# In seconds. A longer overlap usually ends with the round, so its length says little about the program.
+BRIEF_OVERLAP = 1
 
 
 def count(runs: list[Run], code: str) -> str:
@@ -21,9 +23,9 @@ def count(runs: list[Run], code: str) -> str:
 def describe_failure(cell: Cell, code: str) -> str:
     all_runs = cell.drill + cell.real
     runs = [run for run in all_runs if run.code == code]
-    text = FAILURES[code]
-    if code == "two-leaders":
-        text += f" for {format_range([max(run.both_led, 0.1) for run in runs])} s"
+    text = SYMPTOMS[code]
+    if code == "two-leaders" and all(run.both_led < BRIEF_OVERLAP for run in runs):
+        text = f"briefly {text}"
     if len(runs) == len(all_runs):
         return f"**{text}**"
     return f"**{text}** (drill {count(cell.drill, code)}, real {count(cell.real, code)})"
@@ -34,7 +36,7 @@ def render_cell(cell: Cell | None) -> str:
     if cell is None:
         return "-"
     codes = {run.code for run in cell.drill + cell.real}
-    if failures := [describe_failure(cell, code) for code in FAILURES if code in codes]:
+    if failures := [describe_failure(cell, code) for code in SYMPTOMS if code in codes]:
         return "; ".join(failures)
     if cell.doubt():
         return "**untested**"

@@ -22,7 +22,7 @@ from .results import Run, save_run
 from .terms import overlap
 
 START_TIMEOUT = 90
-# The times of drill's rounds, in seconds.
+# In seconds.
 SETTLE_TIME = 3
 AFTER_TAKEOVER = 4
 TAKEOVER_MARGIN = 15
@@ -36,6 +36,10 @@ class BrokenRuleError(Exception):
     """Ends a round. Its argument is drill's code for the rule."""
 
 
+class NoVerdictError(Exception):
+    """Ends a round that proves nothing, unless both copies have led. Its argument is the reason."""
+
+
 @dataclass(frozen=True)
 class Pair:
     lab: Lab
@@ -44,37 +48,45 @@ class Pair:
     standby: Host
     ttl: int
 
-    def start(self) -> bool:
+    def start(self) -> None:
         self.leader.start()
         if not wait_until(self.leader.leads, START_TIMEOUT):
-            return False
+            raise NoVerdictError("the first copy did not lead")
         self.standby.start()
         if not wait_until(lambda: self.standby.has_connection_to_etcd() and self.standby.is_ready(), START_TIMEOUT):
-            return False
+            raise NoVerdictError("the second copy did not become ready")
         time.sleep(SETTLE_TIME)
-        return self.leader.leads() and not self.standby.leads()
+        if not self.leader.leads() or self.standby.leads():
+            raise NoVerdictError("the leader changed before the failure")
+
+    def require_leader(self) -> None:
+        if not wait_until(lambda: self.leader.leads() or self.standby.leads(), TAKEOVER_MARGIN - WATCH_MARGIN):
+            raise BrokenRuleError("no-leader")
 
     def require_takeover(self, host: Host) -> None:
         if not wait_until(host.leads, self.ttl + TAKEOVER_MARGIN):
             raise BrokenRuleError("no-leader")
-        time.sleep(AFTER_TAKEOVER)
+        if wait_until(lambda: not host.leads(), AFTER_TAKEOVER):
+            raise NoVerdictError("the takeover did not last")
 
     def watch_and_kill(self) -> None:
         """Some defects appear only when the killed leader returns."""
         time.sleep(self.ttl + WATCH_MARGIN)
-        if not wait_until(lambda: self.leader.leads() or self.standby.leads(), TAKEOVER_MARGIN - WATCH_MARGIN):
-            raise BrokenRuleError("no-leader")
+        self.require_leader()
         victim = self.leader if self.leader.leads() else self.standby
         survivor = self.standby if victim is self.leader else self.leader
         if survivor.leads():
-            return
+            raise NoVerdictError("there is no standby")
         if not wait_until(survivor.is_ready, START_TIMEOUT):
             raise BrokenRuleError("not-rejoined")
 
         victim.kill()
         self.require_takeover(survivor)
         victim.start()
+        if not wait_until(victim.is_ready, START_TIMEOUT):
+            raise BrokenRuleError("not-rejoined")
         time.sleep(WATCH_MARGIN)
+        self.require_leader()
 
 
 def leader_cut_off(pair: Pair) -> None:
@@ -108,9 +120,13 @@ def both_alone(pair: Pair) -> None:
 
 def leader_blips(pair: Pair) -> None:
     end = time.monotonic() + 2 * pair.ttl
+    aborted = 0
     while time.monotonic() < end:
-        pair.leader.abort_connections(BLIP)
+        aborted += pair.leader.abort_connections(BLIP)
         time.sleep(BLIP_PERIOD - BLIP)
+    if not aborted:
+        raise NoVerdictError("ss aborted no connection; it needs CONFIG_INET_DIAG_DESTROY")
+
     time.sleep(pair.ttl)
     if any(check.leads for check in pair.standby.checks):
         raise BrokenRuleError("needless-takeover")
@@ -118,7 +134,7 @@ def leader_blips(pair: Pair) -> None:
         raise BrokenRuleError("no-leader")
 
 
-FAILURES = {
+COUNTERPARTS = {
     "leader-cut-off": leader_cut_off,
     "leader-frozen": leader_frozen,
     "standby-cut-off": standby_cut_off,
@@ -127,14 +143,21 @@ FAILURES = {
 }
 
 
-def run_round(pair: Pair, name: str) -> Run:
-    code = "ok"
+def run_round(pair: Pair, name: str) -> Run | None:
+    """Two leaders are evidence enough. Every other result needs a whole round without a pause."""
+    run: Run | None = Run("ok")
     try:
-        FAILURES[name](pair)
+        pair.start()
+        COUNTERPARTS[name](pair)
     except BrokenRuleError as error:
-        code = str(error)
-    both_led = overlap(pair.leader.checks, pair.standby.checks)
-    return Run("two-leaders" if both_led else code, both_led)
+        run = Run(str(error))
+    except NoVerdictError as error:
+        pair.leader.note(f"no verdict: {error}")
+        run = None
+
+    if both_led := overlap(pair.leader.checks, pair.standby.checks):
+        return Run("two-leaders", both_led)
+    return run if pair.leader.was_observed_throughout() and pair.standby.was_observed_throughout() else None
 
 
 def main() -> None:
@@ -150,10 +173,8 @@ def main() -> None:
         closing(Host("copy2", "10.77.0.22", example, shared, log)) as second,
     ):
         pair = Pair(Lab(playdead), first, second, example.ttl)
-        if pair.start():
-            save_run(run_round(pair, name), Path(record))
-        else:
-            print("the copies did not become a leader and a standby", file=log)
+        if run := run_round(pair, name):
+            save_run(run, Path(record))
 
 
 if __name__ == "__main__":

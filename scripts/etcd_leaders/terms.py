@@ -27,6 +27,11 @@ def terms_of(checks: list[Check]) -> list[Term]:
     return terms
 
 
+def longest_pause(checks: list[Check]) -> float:
+    """Returns the longest time for which no check ran."""
+    return max((later.start - earlier.end for earlier, later in itertools.pairwise(checks)), default=0)
+
+
 def overlap(first: list[Check], second: list[Check]) -> float:
     """Returns for how many seconds both copies led."""
     total = 0.0

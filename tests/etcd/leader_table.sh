@@ -32,8 +32,7 @@ test_bad_input_gets_one_line_and_exit_code_2() {
 test_a_plain_lock_has_two_leaders_in_a_drill_and_under_the_real_failure() {
   ln -s "$REPOSITORY/target/tools/etcd-trixie" target/tools
   ends 0 scripts/etcd-leaders --playdead "$PLAYDEAD" --program etcdctl-lock --round leader-cut-off --runs 1
-  grep -E '^\| etcdctl lock \| \*\*two leaders for [0-9-]+ s\*\* \| - ' <<<"$said" || fail "$said"
-  says '| etcdctl lock, fixed | ok | - '
+  says '| etcdctl lock | **two leaders** | - ' '| etcdctl lock, fixed | ok | - '
 }
 
 # tier: extra

@@ -3,7 +3,7 @@
 // Runs a job as the winner of an election of etcd's concurrency package, and exits when its session is done.
 //
 // The client looks for an expired lease only once a second, so the session can outlast the lease. With FIXED=1, the
-// winner therefore waits before it starts the job.
+// winner therefore waits before it starts the job. The margin assumes that a reply takes less than a second.
 //
 //	go mod init leader && go get go.etcd.io/etcd/client/v3 && go build -o clientv3-leader main.go
 package main

@@ -22,7 +22,7 @@ function runCampaign() {
   return campaign;
 }
 
-// The package has no public way to reach a campaign's lease.
+// The package has no public way to reach a campaign's lease. The margin assumes that a reply takes less than 2 s.
 function exitBeforeExpiry(campaign) {
   const timer = setTimeout(() => process.exit(1), (TTL - 2) * 1000);
   campaign.lease.on("keepaliveSucceeded", () => timer.refresh());

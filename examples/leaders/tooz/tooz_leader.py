@@ -11,7 +11,7 @@ from http.server import HTTPServer, SimpleHTTPRequestHandler
 from threading import Thread
 
 from etcd3gw.exceptions import Etcd3Exception
-from tooz import ToozError, coordination  # type: ignore[import-not-found]
+from tooz import coordination  # type: ignore[import-not-found]
 
 TTL = 10
 URL = f"etcd3+http://{os.environ['ETCD_ENDPOINTS'].split(',')[0]}?lock_timeout={TTL}&membership_timeout={TTL}"
@@ -34,14 +34,17 @@ def lead_with_timer() -> None:
     """SIGALRM ends the process before the lease can expire."""
     coordinator = coordination.get_coordinator(f"{URL}&timeout=1", NAME)
     coordinator.start()
-    with coordinator.get_lock(b"job"):
-        signal.alarm(TTL - 3)
-        start_job()
-        while True:
-            with suppress(Etcd3Exception, ToozError):
-                coordinator.heartbeat()
-                signal.alarm(TTL - 3)
-            time.sleep(1)
+    lock = coordinator.get_lock(b"job")
+    lock.acquire()
+    signal.alarm(TTL - 3)
+    start_job()
+    while True:
+        with suppress(Etcd3Exception):
+            # The public lock.heartbeat() returns True even if the lease has expired.
+            if lock._lease.refresh() <= 0:
+                return
+            signal.alarm(TTL - 3)
+        time.sleep(1)
 
 
 if os.environ.get("FIXED"):

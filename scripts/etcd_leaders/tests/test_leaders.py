@@ -7,7 +7,7 @@ from etcd_leaders import catalog, measure, page, results
 from etcd_leaders.__main__ import report
 from etcd_leaders.catalog import PROGRAMS, ROUNDS, Service
 from etcd_leaders.results import Cell, Results, Run
-from etcd_leaders.terms import Check, overlap
+from etcd_leaders.terms import Check, longest_pause, overlap
 from etcd_tables import evidence
 from etcd_tables.markdown import replace_generated
 from etcd_tables.prepare import ROOT
@@ -38,14 +38,19 @@ def test_an_overlap_lies_between_checks_of_both_copies(first, second, seconds):
     assert overlap(checks(first), checks(second)) == overlap(checks(second), checks(first)) == seconds
 
 
+def test_a_slow_check_is_no_pause_but_a_late_one_is():
+    assert longest_pause([Check(0, 3, False), Check(3.5, 4, True)]) == 0.5
+    assert longest_pause([Check(0, 1, True), Check(5, 6, True), Check(6, 7, True)]) == 4
+
+
 @pytest.mark.parametrize(
     ("cell", "text", "doubt"),
     [
         (Cell([OK, OK], [OK]), "ok", None),
-        (Cell([TWO], [Run("two-leaders", 25)]), "**two leaders for 4-25 s**", None),
-        (Cell([OK, OK], [OK, TWO]), "**two leaders for 4 s** (drill 0 of 2, real 1 of 2)", None),
-        (Cell([OK], [Run("two-leaders", 0.01)]), "**two leaders for 0.1 s** (drill 0 of 1, real 1 of 1)", None),
-        (Cell([TWO], [OK]), "**two leaders for 4 s** (drill 1 of 1, real 0 of 1)", UNCONFIRMED),
+        (Cell([TWO], [Run("two-leaders", 25)]), "**two leaders**", None),
+        (Cell([OK, OK], [OK, TWO]), "**two leaders** (drill 0 of 2, real 1 of 2)", None),
+        (Cell([OK], [Run("two-leaders", 0.01)]), "**briefly two leaders** (drill 0 of 1, real 1 of 1)", None),
+        (Cell([TWO], [OK]), "**two leaders** (drill 1 of 1, real 0 of 1)", UNCONFIRMED),
         (Cell([UNSEEN], [OK]), "unknown: the leader's checks time out", None),
         (Cell([OK], []), "**untested**", "untested"),
         (Cell([], [OK]), "**untested**", "untested"),

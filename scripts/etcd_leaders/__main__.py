@@ -24,10 +24,10 @@ when needed. A full run takes over an hour. With --resume, it continues an
 interrupted run, or adds --runs for some programs or rounds."""
 EXIT_CODES = """\
 exit codes:
-  0  every round has a verdict, even if programs failed
+  0  every round has a result, even if programs failed
   1  error
   2  usage error
-  3  a round is untested, or the real failure did not confirm a failure"""
+  3  a round has no result, or the real failure did not confirm a failure"""
 COMMAND = Command("etcd-leaders", DESCRIPTION, EXIT_CODES)
 
 

@@ -2,7 +2,7 @@
 
     python3 -m etcd_leaders.measure PLAYDEAD PROGRAMS ROUNDS RUNS JOBS RECORDS
 
-The number of runs does not depend on their results. Only a run without a verdict is repeated.
+The number of runs does not depend on their results. Only a run that gave no result is repeated.
 """
 
 import itertools
@@ -32,8 +32,10 @@ def read_verdict(record: Path) -> Run | None:
     path = record / "events.jsonl"
     events = [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
     for event in events:
-        if event["event"] != "round" or event["result"] not in ("passed", "failed"):
+        if event["event"] != "round":
             continue
+        if event["result"] not in ("passed", "failed") and event["code"] != "not-affected":
+            return None
         if event["result"] == "passed" and event["step_down_unseen"]:
             return Run("step-down-unseen")
         return Run(event["code"], event["both_led_ms"] / 1000)

@@ -40,6 +40,8 @@ def render_cell(cell: Cell | None) -> str:
         return "; ".join(failures)
     if cell.doubt():
         return "**untested**"
+    if all(run.code == "not-affected" for run in cell.drill):
+        return "untested: the copy was idle"
     return "unknown: the leader's checks time out" if "step-down-unseen" in codes else "ok"
 
 

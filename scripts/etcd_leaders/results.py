@@ -8,18 +8,19 @@ from etcd_tables.records import write_json
 
 from .catalog import METHODS, PROGRAMS, ROUNDS, Service, services
 
-PASSES = ("ok", "step-down-unseen")
+# The last two prove nothing, but are due to the program, so another run would not help.
+NOT_FAILED = ("ok", "step-down-unseen", "not-affected")
 
 
 @dataclass(frozen=True)
 class Run:
-    # One of PASSES, or drill's code for the rule that was broken. A run without a verdict is not saved.
+    # One of NOT_FAILED, or drill's code for the rule that was broken. No other run is saved.
     code: str
     both_led: float = 0
 
     @property
     def has_failed(self) -> bool:
-        return self.code not in PASSES
+        return self.code not in NOT_FAILED
 
 
 @dataclass(frozen=True)

@@ -15,6 +15,7 @@ from etcd_tables.prepare import ROOT
 OK = Run("ok")
 TWO = Run("two-leaders", 4)
 UNSEEN = Run("step-down-unseen")
+IDLE = Run("not-affected")
 UNCONFIRMED = "not confirmed by the real failure"
 VERSIONS = {"etcd": "3.5", "playdead": "0.7"}
 
@@ -52,6 +53,8 @@ def test_a_slow_check_is_no_pause_but_a_late_one_is():
         (Cell([OK], [Run("two-leaders", 0.01)]), "**briefly two leaders** (drill 0 of 1, real 1 of 1)", None),
         (Cell([TWO], [OK]), "**two leaders** (drill 1 of 1, real 0 of 1)", UNCONFIRMED),
         (Cell([UNSEEN], [OK]), "unknown: the leader's checks time out", None),
+        (Cell([IDLE, IDLE], [OK]), "untested: the copy was idle", None),
+        (Cell([IDLE, OK], [OK]), "ok", None),
         (Cell([OK], []), "**untested**", "untested"),
         (Cell([], [OK]), "**untested**", "untested"),
     ],
@@ -67,10 +70,11 @@ def test_a_cell_passes_only_if_every_run_does(cell, text, doubt):
         ("passed", "ok", False, Run("ok", 2)),
         ("passed", "ok", True, UNSEEN),
         ("failed", "two-leaders", True, Run("two-leaders", 2)),
+        ("untested", "not-affected", False, Run("not-affected", 2)),
         ("untested", "paused", False, None),
     ],
 )
-def test_only_a_verdict_of_drill_is_a_run(tmp_path, result, code, is_unseen, expected):
+def test_a_drill_is_a_run_unless_the_machine_spoilt_it(tmp_path, result, code, is_unseen, expected):
     event = {"event": "round", "result": result, "code": code, "step_down_unseen": is_unseen, "both_led_ms": 2000}
     (tmp_path / "events.jsonl").write_text(json.dumps(event))
     assert measure.read_verdict(tmp_path) == expected

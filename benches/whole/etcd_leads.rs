@@ -12,11 +12,11 @@ const AGENT: &str = "--leads examples/agent/is-leader.sh -- examples/agent/agent
 
 pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let ttl = if extent == Extent::Quick { 4 } else { 10 };
-    let mut turns = [5, 1].map(|jobs| -> Turn {
+    let mut turns = [6, 1].map(|jobs| -> Turn {
         let words = process::words(&format!("drill --etcd --jobs {jobs} {AGENT} --ttl {ttl}"));
         Box::new(move || Ok(vec![process::output(playdead(), &words)?.1 / 1e3]))
     });
     // A drill takes minutes and mostly waits, so one run of each is enough.
     let contest = Contest::without_warm_up(1, &mut turns)?;
-    Ok(vec![Row::of(&contest, "drill --leads --jobs 5", 0, 0, ("serial drill", 1)).unit("s").goal(0.35)])
+    Ok(vec![Row::of(&contest, "drill --leads --jobs 6", 0, 0, ("serial drill", 1)).unit("s").goal(0.35)])
 }

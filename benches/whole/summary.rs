@@ -43,7 +43,7 @@ const ROWS: [[&str; 4]; 26] = [
     ["`slow --delay 10ms` error", "", "slow --delay 10ms, error to the peer", ""],
     ["`drill --jobs 5`", "Without `--jobs`", "drill --jobs 5", "serial drill"],
     ["`drill --etcd --jobs 4`", "Without `--jobs`", "drill --etcd --jobs 4", "serial drill"],
-    ["`drill --leads --jobs 5`", "Without `--jobs`", "drill --leads --jobs 5", "serial drill"],
+    ["`drill --leads --jobs 6`", "Without `--jobs`", "drill --leads --jobs 6", "serial drill"],
 ];
 const NFT: &str = "nft -f, nft delete table";
 

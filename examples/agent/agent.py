@@ -41,6 +41,7 @@ DEFECTS = (
     "waits-with-expired-lease",
     "leads-after-outage",
     "postpones-renewal",
+    "trusts-stale-read",
 )
 TIMEOUT = 1.0
 RETRY_PAUSE = 0.1
@@ -79,7 +80,8 @@ class Etcd:
             del self.members[1:]
         self.timeout = None if defect == "no-timeout" else TIMEOUT
         # A member without a quorum accepts a watch and never sends an event, unless the client requires a leader.
-        self.headers = {} if defect == "no-leader-requirement" else {"Grpc-Metadata-Hasleader": "true"}
+        accepts_no_leader = defect in ("no-leader-requirement", "trusts-stale-read")
+        self.headers = {} if accepts_no_leader else {"Grpc-Metadata-Hasleader": "true"}
         self.defect = defect
         self.first_host = self.members[0].rpartition(":")[0]
         self.user = os.environ.get("ETCDCTL_USER")
@@ -221,8 +223,18 @@ class Agent:
             except EtcdError as error:
                 if self.defect == "exits-without-leader" and self.is_alone() and "no leader" in str(error):
                     break
-                etcd.change_member(error)
+                if self.defect == "trusts-stale-read" and self.member_shows_lock(etcd):
+                    self.renewed = asked
+                else:
+                    etcd.change_member(error)
         sys.exit("lost etcd")
+
+    def member_shows_lock(self, etcd: Etcd) -> bool:
+        """A serializable read needs no quorum, so its answer can be out of date."""
+        with suppress(EtcdError):
+            pairs = etcd.call("kv/range", {"key": encode("lock"), "serializable": True}).get("kvs", [])
+            return self.name in map(value_of, pairs)
+        return False
 
     def renew(self, etcd: Etcd, lease: str) -> bool:
         """Returns false if the lease has expired."""

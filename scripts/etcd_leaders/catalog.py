@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-ROUNDS = ["leader-cut-off", "leader-frozen", "standby-cut-off", "both-alone", "leader-blips"]
+ROUNDS = ["leader-cut-off", "leader-no-quorum", "leader-frozen", "standby-cut-off", "both-alone", "leader-blips"]
 # Every round runs in a drill, and under the real failure.
 METHODS = ["drill", "real"]
 

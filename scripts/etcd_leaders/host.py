@@ -136,9 +136,10 @@ class Host:
     def is_ready(self) -> bool:
         return not (self.example.directory / "is-ready.sh").exists() or self.succeeds("./is-ready.sh")
 
-    def has_connection_to_etcd(self) -> bool:
+    def members_in_use(self) -> list[str]:
         """Closed connections count too, because a client of the JSON gateway may not keep one open."""
-        return bool(subprocess.check_output(["ss", "-N", self.name, "-Htan", "dst", MEMBERS]))
+        sockets = subprocess.check_output(["ss", "-N", self.name, "-Htan", "dst", MEMBERS], text=True)
+        return [member for member, address in ADDRESSES.items() if address in sockets]
 
     def send(self, number: signal.Signals) -> None:
         if self.service is None or self.service.poll() is not None:

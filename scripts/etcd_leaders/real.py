@@ -17,7 +17,7 @@ from etcd_tables.lab import Lab, wait_until
 
 from .catalog import PROGRAMS, services
 from .example import prepared
-from .host import Host
+from .host import Host, ip
 from .results import Run, save_run
 from .terms import overlap
 
@@ -53,7 +53,7 @@ class Pair:
         if not wait_until(self.leader.leads, START_TIMEOUT):
             raise NoVerdictError("the first copy did not lead")
         self.standby.start()
-        if not wait_until(lambda: self.standby.has_connection_to_etcd() and self.standby.is_ready(), START_TIMEOUT):
+        if not wait_until(lambda: bool(self.standby.members_in_use()) and self.standby.is_ready(), START_TIMEOUT):
             raise NoVerdictError("the second copy did not become ready")
         time.sleep(SETTLE_TIME)
         if not self.leader.leads() or self.standby.leads():
@@ -92,6 +92,20 @@ class Pair:
 def leader_cut_off(pair: Pair) -> None:
     pair.leader.unplug()
     pair.require_takeover(pair.standby)
+    pair.leader.plug()
+    pair.watch_and_kill()
+
+
+def leader_no_quorum(pair: Pair) -> None:
+    """The leader and a member that it uses move to a switch of their own."""
+    of_standby = pair.standby.members_in_use()
+    member = min(pair.leader.members_in_use(), key=lambda member: member in of_standby)
+    ip("lab-switch", "link", "add", "minority", "up", "type", "bridge")
+    pair.leader.note(f"cut off with {member}")
+    for port in (member, pair.leader.name):
+        ip("lab-switch", "link", "set", port, "master", "minority")
+    pair.require_takeover(pair.standby)
+    ip("lab-switch", "link", "set", member, "master", "br0")
     pair.leader.plug()
     pair.watch_and_kill()
 
@@ -136,6 +150,7 @@ def leader_blips(pair: Pair) -> None:
 
 COUNTERPARTS = {
     "leader-cut-off": leader_cut_off,
+    "leader-no-quorum": leader_no_quorum,
     "leader-frozen": leader_frozen,
     "standby-cut-off": standby_cut_off,
     "both-alone": both_alone,

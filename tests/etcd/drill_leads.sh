@@ -38,9 +38,9 @@ test_bad_options_are_refused() {
 rounds_of() { playdead drill --etcd --leads true --dry-run --json "$@" -- true | jq -r '[.plan[].text] | join(",")'; }
 
 test_the_default_rounds_depend_on_a_request() {
-  local five=leader-cut-off,leader-frozen,standby-cut-off,both-alone,leader-blips
-  [ "$(rounds_of)" = $five ]
-  [[ $(rounds_of --request true) == "no fault,dead-process,"*",start-alone,$five" ]]
+  local six=leader-cut-off,leader-no-quorum,leader-frozen,standby-cut-off,both-alone,leader-blips
+  [ "$(rounds_of)" = $six ]
+  [[ $(rounds_of --request true) == "no fault,dead-process,"*",start-alone,$six" ]]
   [ "$(rounds_of --request true --kinds both-alone,Both-Alone)" = both-alone ]
   [ "$(rounds_of --kinds leader-blips,dead-host)" = 'no fault,dead-host,leader-blips' ]
 }
@@ -84,17 +84,17 @@ echo "$PLAYDEAD_JOB $(hostname) $PLAYDEAD_COPY $PLAYDEAD_ADDRESS $starts $(ls "$
 setsid ./agent.py --ttl 6 &
 wait
 END
-  drill 0 "${pair[@]}" --jobs 5 --etcd-tls --etcd-auth --setup 'touch "$PLAYDEAD_WORK/starts"' -- sh -e start.sh
+  drill 0 "${pair[@]}" --jobs 6 --etcd-tls --etcd-auth --setup 'touch "$PLAYDEAD_WORK/starts"' -- sh -e start.sh
   holds '[.rounds[] | select(.code == "ok").kind] ==
-    ["leader-cut-off", "leader-frozen", "standby-cut-off", "both-alone", "leader-blips"]'
+    ["leader-cut-off", "leader-no-quorum", "leader-frozen", "standby-cut-off", "both-alone", "leader-blips"]'
   holds 'all(.rounds[]; .ttl_ms == 6000 and .both_led_ms == 0 and .copies[].exits == [])'
-  holds 'all(.rounds[:4][]; .takeover_after_kill_ms > 3000)'
-  holds '.rounds[1].copies[0].each_second | test("^L+\\|-{7,}\\|")'
+  holds 'all(.rounds[:5][]; .takeover_after_kill_ms > 3000)'
+  holds '.rounds[2].copies[0].each_second | test("^L+\\|-{7,}\\|")'
 
-  [ "$(grep -c ' copy1 copy1 10.77.0.21 x copy1$' starts)" = 5 ]
-  [ "$(grep -c ' copy2 copy2 10.77.0.22 x copy1 copy2$' starts)" = 5 ]
-  [ "$(grep -c ' xx copy1 copy2$' starts)" = 4 ]
-  [ "$(cut -d ' ' -f 1 starts | sort -u | xargs)" = '1 2 3 4 5' ]
+  [ "$(grep -c ' copy1 copy1 10.77.0.21 x copy1$' starts)" = 6 ]
+  [ "$(grep -c ' copy2 copy2 10.77.0.22 x copy1 copy2$' starts)" = 6 ]
+  [ "$(grep -c ' xx copy1 copy2$' starts)" = 5 ]
+  [ "$(cut -d ' ' -f 1 starts | sort -u | xargs)" = '1 2 3 4 5 6' ]
   has_left_nothing
 }
 
@@ -118,6 +118,16 @@ END
   grep -q 'copy2 leads' record/timeline.svg
   grep -q 'copy2 --leads: yes' record/output/3.txt
   [[ $(uniq record/work/leader-cut-off/copy1/peer | xargs) == *'reached lost reached'* ]]
+  has_left_nothing
+}
+
+# tier: slow
+test_the_leader_keeps_the_member_that_it_uses_when_that_loses_its_quorum() {
+  # The leader knows only the last member.
+  drill 3 "${pair[@]}" --kinds leader-no-quorum -- sh -c '
+    [ "$PLAYDEAD_COPY" = copy2 ] || ETCD_ENDPOINTS=${ETCD_ENDPOINTS##*,}
+    exec ./agent.py --ttl 6 --defect trusts-stale-read'
+  holds '.rounds[0] | .code == "two-leaders" and .both_led_ms > 3000'
   has_left_nothing
 }
 

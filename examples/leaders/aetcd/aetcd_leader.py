@@ -11,6 +11,8 @@ import aetcd  # type: ignore[import-not-found]
 
 TTL = 10
 IS_FIXED = bool(os.environ.get("FIXED"))
+# The library takes one endpoint, so each copy gets its own, as if its host ran a member.
+ENDPOINT = os.environ["ETCD_ENDPOINTS"].split(",")[0 if os.environ["PLAYDEAD_COPY"] == "copy1" else 1]
 
 
 def start_job() -> None:
@@ -37,7 +39,7 @@ async def lead_with_timer(lock: aetcd.Lock) -> None:
 
 
 async def main() -> None:
-    host, port = os.environ["ETCD_ENDPOINTS"].split(",")[0].rsplit(":", 1)
+    host, port = ENDPOINT.rsplit(":", 1)
     async with aetcd.Client(host, int(port), timeout=1 if IS_FIXED else None) as client:
         lock = client.lock(b"job", ttl=TTL)
         # `async with lock:` would give up after 10 s, and run the job without the lock.

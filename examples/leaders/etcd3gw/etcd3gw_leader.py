@@ -13,6 +13,8 @@ from etcd3gw.lock import Lock
 
 TTL = 10
 IS_FIXED = bool(os.environ.get("FIXED"))
+# The library takes one endpoint, so each copy gets its own, as if its host ran a member.
+ENDPOINT = os.environ["ETCD_ENDPOINTS"].split(",")[0 if os.environ["PLAYDEAD_COPY"] == "copy1" else 1]
 
 
 def start_job() -> None:
@@ -38,7 +40,7 @@ def lead_with_timer(lock: Lock) -> None:
         time.sleep(1)
 
 
-host, port = os.environ["ETCD_ENDPOINTS"].split(",")[0].rsplit(":", 1)
+host, port = ENDPOINT.rsplit(":", 1)
 client = Etcd3Client(host, int(port), timeout=1 if IS_FIXED else None)
 job_lock = client.lock("job", ttl=TTL)
 # `with job_lock:` would try only once, and run the job without the lock.

@@ -14,7 +14,9 @@ from etcd3gw.exceptions import Etcd3Exception
 from tooz import coordination  # type: ignore[import-not-found]
 
 TTL = 10
-URL = f"etcd3+http://{os.environ['ETCD_ENDPOINTS'].split(',')[0]}?lock_timeout={TTL}&membership_timeout={TTL}"
+# The library takes one endpoint, so each copy gets its own, as if its host ran a member.
+ENDPOINT = os.environ["ETCD_ENDPOINTS"].split(",")[0 if os.environ["PLAYDEAD_COPY"] == "copy1" else 1]
+URL = f"etcd3+http://{ENDPOINT}?lock_timeout={TTL}&membership_timeout={TTL}"
 NAME = os.environ["PLAYDEAD_COPY"].encode()
 
 

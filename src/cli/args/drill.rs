@@ -27,7 +27,7 @@ const FILTERS: &str = "Traffic filters";
 
 const EXAMPLES: &str = "Examples:
   playdead drill --etcd --jobs 4 --every 500ms --request ./works.sh -- ./service
-  playdead drill --etcd --jobs 5 --leads ./is-leader.sh -- ./service
+  playdead drill --etcd --jobs 6 --leads ./is-leader.sh -- ./service
   playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client";
 
 const KINDS_HELP: &str = "Failures to test, e.g. dead-host,power-cycle";

@@ -3,7 +3,8 @@
 //! A copy is whatever runs in its cgroups. It must connect to etcd from there, which shows that a freeze or a kill will
 //! reach the program.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -41,6 +42,8 @@ pub(in crate::drill) struct ServiceCopy {
     pub(super) log: Arc<Mutex<Log>>,
     /// When drill saw the current run reach etcd.
     connected: Option<Instant>,
+    /// The endpoints of etcd that have answered it, in the last sample that had any.
+    pub(in crate::drill) endpoints_in_use: BTreeSet<SocketAddr>,
     next_sample: Instant,
     /// Whether processes were still running after one of its exits.
     pub(in crate::drill) has_left_processes: bool,
@@ -70,6 +73,7 @@ impl ServiceCopy {
                 service,
                 log: Arc::new(Mutex::new(round_log.for_copy(&host.name)?)),
                 connected: None,
+                endpoints_in_use: BTreeSet::new(),
                 next_sample: Instant::now(),
                 has_left_processes: false,
             })
@@ -157,8 +161,11 @@ impl ServiceCopy {
     /// Adds its traffic since the last sample to the log.
     pub(in crate::drill) fn sample(&mut self) -> Result<()> {
         let sample = self.launcher.observer.sample()?;
-        if sample.exchanges.iter().any(|exchange| exchange.is_peer && exchange.flow != Flow::Sent) {
+        let answered = sample.exchanges.iter().filter(|exchange| exchange.is_peer && exchange.flow != Flow::Sent);
+        let endpoints: BTreeSet<_> = answered.map(|exchange| exchange.contact.endpoint).collect();
+        if !endpoints.is_empty() {
             self.connected.get_or_insert_with(Instant::now);
+            self.endpoints_in_use = endpoints;
         }
         self.next_sample = Instant::now() + SAMPLE_INTERVAL;
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::PairRound;
 use super::waits::PairState;
@@ -15,7 +15,7 @@ use crate::drill::context::RoundContext;
 use crate::drill::etcd::History;
 use crate::drill::judge::pair::other;
 use crate::drill::spec::PairFailure;
-use crate::fault::{FaultRequest, FlapSchedule, Kind, Lifetime, OpenConnections, PeerSpec};
+use crate::fault::{FaultRequest, FlapSchedule, Kind, Lifetime, OpenConnections, PartitionRequest, PeerSpec};
 use crate::inject::{Sockets, Verdict, apply_flap};
 use crate::ops::{Injection, Subject, TargetSelector};
 use crate::recorded_run::apply_to_nodes;
@@ -40,6 +40,7 @@ impl PairRound<'_> {
         let ttl = self.journal.lock().ttl;
         match failure {
             PairFailure::LeaderCutOff => self.cut_off_leader(leader)?,
+            PairFailure::LeaderNoQuorum => self.cut_off_with_member(leader)?,
             PairFailure::LeaderFrozen => self.freeze(leader)?,
             PairFailure::StandbyCutOff => self.cut_off_standby(other(leader), ttl + BEYOND_TTL)?,
             PairFailure::BothAlone => self.stop_etcd(ttl * 2 + BEYOND_TTL)?,
@@ -66,6 +67,36 @@ impl PairRound<'_> {
         self.inject(leader, request, None)?;
         self.hold_until_takeover()?;
         self.heal()
+    }
+
+    /// The member keeps answering pings and serializable reads, and keeps its watches open.
+    fn cut_off_with_member(&mut self, leader: usize) -> Result<()> {
+        let member = self.choose_member(leader)?;
+        let mut majority = self.etcd.names();
+        majority.retain(|name| *name != member);
+        majority.push(self.name(other(leader)));
+        let groups = PartitionRequest::of_groups(vec![vec![self.name(leader), member.clone()], majority]);
+
+        let usual = &self.context.setup.drill.request;
+        let partition = PartitionRequest { name: usual.name.clone(), overrides: usual.overrides(), ..groups };
+        self.commit(&Injection { subject: Subject::Partition(partition), flap: None })?;
+        self.phase(&format!("{} and {member} are cut off", self.name(leader)));
+        self.hold_until_takeover()?;
+        self.heal()
+    }
+
+    /// Returns a member that the leader uses. If possible, the standby does not, so that nothing delays its takeover.
+    fn choose_member(&mut self, leader: usize) -> Result<String> {
+        let mut candidates = self.members_in_use(leader)?;
+        let of_standby = self.members_in_use(other(leader))?;
+        candidates.sort_by_key(|member| of_standby.contains(member));
+        candidates.into_iter().next().context("internal error: the leader has used no member")
+    }
+
+    fn members_in_use(&mut self, copy: usize) -> Result<Vec<String>> {
+        self.copies[copy].sample()?;
+        let endpoints = &self.copies[copy].endpoints_in_use;
+        Ok(endpoints.iter().filter_map(|endpoint| self.etcd.name_at(*endpoint)).map(str::to_owned).collect())
     }
 
     fn freeze(&mut self, leader: usize) -> Result<()> {
@@ -112,17 +143,20 @@ impl PairRound<'_> {
     }
 
     fn inject(&mut self, copy: usize, request: FaultRequest, flap: Option<FlapSchedule>) -> Result<()> {
+        let selectors = vec![TargetSelector::Node(self.name(copy))];
+        self.commit(&Injection { subject: Subject::Fault { request, selectors, seed: 0 }, flap })?;
+        self.phase(&format!("fault active on {}", self.name(copy)));
+        Ok(())
+    }
+
+    fn commit(&mut self, injection: &Injection) -> Result<()> {
         let RoundContext { setup, faults, step, .. } = self.context;
         let title = self.journal.lock().failure.name();
-        let selectors = vec![TargetSelector::Node(self.name(copy))];
-        let injection = Injection { subject: Subject::Fault { request, selectors, seed: 0 }, flap };
-
         let committed = self.while_polling(|| {
-            let prepared = setup.prepare_injection(&injection, false, &mut Sockets::default())?;
+            let prepared = setup.prepare_injection(injection, false, &mut Sockets::default())?;
             faults.commit(step, title, prepared)
         })?;
         self.journal.lock().fault.start = self.journal.time_of(committed);
-        self.phase(&format!("fault active on {}", self.name(copy)));
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum PairFailure {
     #[default]
     LeaderCutOff,
+    LeaderNoQuorum,
     LeaderFrozen,
     StandbyCutOff,
     BothAlone,
@@ -27,8 +28,14 @@ pub(crate) struct PairOptions {
 }
 
 impl PairFailure {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::LeaderCutOff, Self::LeaderFrozen, Self::StandbyCutOff, Self::BothAlone, Self::LeaderBlips];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::LeaderCutOff,
+        Self::LeaderNoQuorum,
+        Self::LeaderFrozen,
+        Self::StandbyCutOff,
+        Self::BothAlone,
+        Self::LeaderBlips,
+    ];
 
     pub(crate) fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|failure| failure.name().eq_ignore_ascii_case(name))
@@ -37,6 +44,7 @@ impl PairFailure {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::LeaderCutOff => "leader-cut-off",
+            Self::LeaderNoQuorum => "leader-no-quorum",
             Self::LeaderFrozen => "leader-frozen",
             Self::StandbyCutOff => "standby-cut-off",
             Self::BothAlone => "both-alone",
@@ -47,6 +55,7 @@ impl PairFailure {
     pub(crate) fn help(self) -> &'static str {
         match self {
             Self::LeaderCutOff => "the leader silently loses etcd and the other copy",
+            Self::LeaderNoQuorum => "the leader and its member are cut off together",
             Self::LeaderFrozen => "the leader is frozen until the standby has taken over",
             Self::StandbyCutOff => "the standby loses etcd for longer than its lease",
             Self::BothAlone => "etcd is really down for two TTLs and 5s",

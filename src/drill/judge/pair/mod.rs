@@ -132,7 +132,7 @@ impl PairRecording {
 
     fn pass(&self) -> PairOutcome {
         match self.failure {
-            PairFailure::LeaderCutOff | PairFailure::LeaderFrozen => {
+            PairFailure::LeaderCutOff | PairFailure::LeaderNoQuorum | PairFailure::LeaderFrozen => {
                 self.takeover().map_or(PairOutcome::Unsteady, PairOutcome::TookOver)
             }
             PairFailure::StandbyCutOff | PairFailure::BothAlone => {
@@ -176,7 +176,8 @@ impl PairRecording {
     fn is_step_down_unseen(&self) -> bool {
         let leader = &self.copies[self.leader];
         let has_exited = leader.absences.iter().any(|absence| absence.span.overlaps(self.fault));
-        if self.failure != PairFailure::LeaderCutOff || has_exited {
+        let is_cut_off = matches!(self.failure, PairFailure::LeaderCutOff | PairFailure::LeaderNoQuorum);
+        if !is_cut_off || has_exited {
             return false;
         }
 

@@ -231,7 +231,7 @@ impl PairRecording {
 
     fn is_cut_off(&self, copy: usize, span: Span) -> bool {
         let is_victim = match self.failure {
-            PairFailure::LeaderCutOff => copy == self.leader,
+            PairFailure::LeaderCutOff | PairFailure::LeaderNoQuorum => copy == self.leader,
             PairFailure::StandbyCutOff => copy != self.leader,
             PairFailure::BothAlone => true,
             PairFailure::LeaderFrozen | PairFailure::LeaderBlips => false,

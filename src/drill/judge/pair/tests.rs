@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use super::recording::{Answer, Check, CopyRecording, NotReady, PairRecording, Span};
-use crate::drill::spec::PairFailure::{self, BothAlone, LeaderBlips, LeaderCutOff, LeaderFrozen, StandbyCutOff};
+use crate::drill::spec::PairFailure::{
+    self, BothAlone, LeaderBlips, LeaderCutOff, LeaderFrozen, LeaderNoQuorum, StandbyCutOff,
+};
 use crate::record::PairReport;
 
 /// The first checks of a copy do not count, so the drawings begin here.
@@ -94,6 +96,10 @@ fn each_rule_fails_its_round_and_spares_the_nearest_sound_one() {
         // The standby gives up after each promotion.
         ("no-leader",         LeaderCutOff,  ["LL|..........|LLLLL|---....",    "..|..LL-.LL-.|.....|..LLLLL"]),
         ("ok",                LeaderCutOff,  ["LL|.........|...|..LLLLL",       "..|..L.LLLLL|LLL|---...."]),
+        ("ok",                LeaderNoQuorum, ["LL|LL.......|...|..LLLLL",      "..|....LLLLL|LLL|---...."]),
+        ("two-leaders",       LeaderNoQuorum, ["LL|LLLLLLLLL|...|..LLLLL",      "..|....LLLLL|LLL|---...."]),
+        // A leader without a quorum does not count.
+        ("no-leader",         LeaderNoQuorum, ["LL|LLLLLLLLL|LLLLL|---....",    "..|.........|.....|..LLLLL"]),
         ("ok",                LeaderFrozen,  ["LL|******|LLLLL..|..LLLLL",      "..|...LLL|LLLLLLL|---...."]),
         ("two-leaders",       LeaderFrozen,  ["LL|******|LLLLLL.|..LLLLL",      "..|...LLL|LLLLLLL|---...."]),
         ("no-leader",         LeaderFrozen,  ["LL|******|LLLLLLL|---....",      "..|......|.......|..LLLLL"]),

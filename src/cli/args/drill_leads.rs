@@ -15,7 +15,7 @@ const DEFAULT_READY_WITHIN: Duration = Duration::from_secs(90);
 pub(crate) struct DrillLeadsArgs {
     /// Test two copies with this check, which exits with 0 on the leader.
     ///
-    /// drill runs two copies of the service in the private cluster of --etcd, and tests their leader election in five
+    /// drill runs two copies of the service in the private cluster of --etcd, and tests their leader election in six
     /// rounds; see --kinds. Each round gets a new cluster and new copies. copy2 starts once copy1 leads, and a copy
     /// that exits is restarted after 1s. With --request, the rounds with one copy run first.
     ///

@@ -30,8 +30,8 @@ PLAYDEAD_STRICT=1 has the same effect.
 
 With --etcd, the limits always apply. --strict then makes a round UNTESTED (exit code 3) instead of skipped if the \
 service may have missed changes or cannot be started twice. long-outage is also UNTESTED if the service keeps a lease \
-with a TTL above 60s. --allow-offline excuses missed changes and such a lease. With --leads, leader-cut-off is \
-UNTESTED if the check of the cut-off leader only times out.";
+with a TTL above 60s. --allow-offline excuses missed changes and such a lease. With --leads, a round is \
+UNTESTED if the check of a cut-off leader only times out.";
 
 /// For `mut_args`. The first line of `text` is the summary. A subcommand has the global option at that time only
 /// because clap defers building it.

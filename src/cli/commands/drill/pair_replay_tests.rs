@@ -31,28 +31,41 @@ fn replay(drill: &str, problems: &str) {
 
 #[test]
 fn sound_pairs_pass_every_round() {
-    for drill in ["agent", "patroni", "vault", "etcdctl-lock-fixed"] {
+    for drill in ["agent", "patroni", "etcdctl-lock-fixed"] {
         replay(drill, "");
     }
 }
 
 #[test]
 fn each_round_fails_for_a_defect_of_the_example_agent() {
-    replay("trusts-expired-lock", "leader-cut-off:two-leaders");
-    replay("ignores-expired-lease", "leader-cut-off:two-leaders leader-frozen:two-leaders");
+    replay("trusts-expired-lock", "leader-cut-off:two-leaders leader-no-quorum:two-leaders");
+    replay("trusts-stale-read", "leader-no-quorum:two-leaders");
+    replay(
+        "ignores-expired-lease",
+        "leader-cut-off:two-leaders leader-no-quorum:two-leaders leader-frozen:two-leaders",
+    );
     replay("waits-with-expired-lease", "standby-cut-off:no-leader");
     replay("leads-after-outage", "both-alone:two-leaders");
     replay("postpones-renewal", "leader-blips:needless-takeover");
     replay(
         "never-takes-over",
-        "leader-cut-off:no-leader leader-frozen:no-leader standby-cut-off:no-leader both-alone:no-leader",
+        "leader-cut-off:no-leader leader-no-quorum:no-leader leader-frozen:no-leader \
+         standby-cut-off:no-leader both-alone:no-leader",
     );
 }
 
 #[test]
 fn real_programs_elect_two_leaders() {
-    replay("etcdctl-lock", "leader-cut-off:two-leaders leader-frozen:two-leaders both-alone:two-leaders");
-    replay("node-etcd3", "leader-cut-off:two-leaders");
+    replay(
+        "etcdctl-lock",
+        "leader-cut-off:two-leaders leader-no-quorum:two-leaders leader-frozen:two-leaders both-alone:two-leaders",
+    );
+    replay("node-etcd3", "leader-cut-off:two-leaders leader-no-quorum:no-leader");
+}
+
+#[test]
+fn vault_has_no_leader_while_a_member_is_cut_off() {
+    replay("vault", "leader-no-quorum:no-leader");
 }
 
 #[test]

@@ -29,7 +29,8 @@ fn lab_example_in_the_readme_prints_what_it_shows() {
 #[test]
 fn namespace_example_prints_what_it_shows() {
     let setup = code_block(FAULTS_GUIDE, "ip netns add demo");
-    let steps = steps_of(code_block(FAULTS_GUIDE, "--netns demo"));
+    let mut steps = steps_of(code_block(FAULTS_GUIDE, "--netns demo --name web"));
+    steps.extend(steps_of(code_block(FAULTS_GUIDE, "--netns demo --inside")));
     Script::new("tests/etcd/manual.sh", "steps_work_in_own_namespace").args(&[&[setup], &steps[..]].concat()).run();
 }
 

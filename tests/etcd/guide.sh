@@ -142,6 +142,8 @@ print_strict_guide() {
     /^[$] sudo playdead quorum$/,/^quorum through/ {
       /^quorum through/a not healthy: $isolated has no quorum
     }
+    # The next line is a part of the output of lab up.
+    /^to remove the lab, run:$/ { n; b }
     s/sudo playdead/sudo env PLAYDEAD_STRICT=1 playdead/g
   " "$GUIDE"
 }

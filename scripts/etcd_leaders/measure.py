@@ -6,7 +6,6 @@ The number of runs does not depend on their results. Only a run that gave no res
 """
 
 import itertools
-import json
 import signal
 import subprocess
 import sys
@@ -19,6 +18,7 @@ from pathlib import Path
 from etcd_tables.command import INTERRUPTED, give_to_owner
 from etcd_tables.lab import in_lab
 from etcd_tables.prepare import python_module, run_isolated
+from etcd_tables.records import read_turns
 
 from .catalog import METHODS, Service, services
 from .example import prepared
@@ -29,11 +29,7 @@ IS_INTERRUPTED = threading.Event()
 
 
 def read_verdict(record: Path) -> Run | None:
-    path = record / "events.jsonl"
-    events = [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
-    for event in events:
-        if event["event"] != "round":
-            continue
+    for event in read_turns(record):
         if event["result"] not in ("passed", "failed") and event["code"] != "not-affected":
             return None
         if event["result"] == "passed" and event["step_down_unseen"]:

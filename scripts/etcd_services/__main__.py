@@ -51,13 +51,6 @@ def parse_arguments() -> argparse.Namespace:
     return args
 
 
-def install(programs: list[str], playdead: str, commit: str) -> dict[str, str]:
-    """Returns the versions of everything that will run."""
-    installer = str(ROOT / "scripts/etcd_services/install")
-    versions = {program: prepare.output_of(installer, program).strip() for program in programs}
-    return versions | prepare.install_lab(playdead, commit)
-
-
 def measure(args: argparse.Namespace) -> results.Results:
     programs = [name for name in PROGRAMS if name in (args.program or PROGRAMS)]
     rounds = [name for name in ROUNDS if name in (args.round or ROUNDS)]
@@ -65,7 +58,7 @@ def measure(args: argparse.Namespace) -> results.Results:
     commit = evidence.measured_commit(args.playdead)
     # A debug build would take the CPU time that the services need.
     playdead = args.playdead or prepare.build_playdead(["--release"])
-    save_versions(install(programs, playdead, commit), records)
+    save_versions(prepare.install_programs("etcd_services/install", programs, playdead, commit), records)
 
     COMMAND.say(f"the records are in {records}; to continue later, pass that to --resume with the same filters")
     arguments = [playdead, ",".join(programs), ",".join(rounds), str(args.jobs or DEFAULT_JOBS), str(records)]

@@ -1,9 +1,10 @@
 """Runs a service's own drill.sh, and reads its verdicts."""
 
-import json
 import subprocess
 from pathlib import Path
 from typing import Any
+
+from etcd_tables.records import read_turns
 
 from .catalog import OUTAGE_ROUNDS
 from .example import Example
@@ -38,12 +39,6 @@ def runs_of(turns: list[Any], rounds: list[str], exit_code: int) -> dict[str, Ru
     if exit_code not in (0, 3):
         return dict.fromkeys(rounds, Run("untested", f"drill exited with {exit_code}"))
     return {name: run_of([turn for turn in turns if round_to_blame(turn) == name]) for name in rounds}
-
-
-def read_turns(record: Path) -> list[Any]:
-    path = record / "events.jsonl"
-    events = [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
-    return [event for event in events if event["event"] == "round"]
 
 
 def drill(example: Example, rounds: list[str], record: Path) -> dict[str, Run]:

@@ -46,3 +46,9 @@ def install_lab(playdead: str, commit: str) -> dict[str, str]:
         "etcd": output_of(str(ETCD), "--version").splitlines()[0].split()[-1],
         "playdead": output_of(playdead, "--version").split()[1] + f" at {commit}",
     }
+
+
+def install_programs(installer: str, programs: list[str], playdead: str, commit: str) -> dict[str, str]:
+    """Returns the versions of everything that will run."""
+    versions = {program: output_of(str(ROOT / "scripts" / installer), program).strip() for program in programs}
+    return versions | install_lab(playdead, commit)

@@ -2,6 +2,13 @@
 
 import json
 from pathlib import Path
+from typing import Any
+
+
+def read_turns(record: Path) -> list[Any]:
+    path = record / "events.jsonl"
+    events = [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
+    return [event for event in events if event["event"] == "round"]
 
 
 def write_json(path: Path, value: object) -> None:

@@ -6,16 +6,13 @@ The number of runs does not depend on their results. Only a run that gave no res
 """
 
 import itertools
-import signal
 import subprocess
 import sys
-import threading
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from etcd_tables.command import INTERRUPTED, give_to_owner
+from etcd_tables.command import IS_INTERRUPTED, run_tasks
 from etcd_tables.lab import in_lab
 from etcd_tables.prepare import python_module, run_isolated
 from etcd_tables.records import read_turns
@@ -25,7 +22,6 @@ from .example import prepared
 from .results import Run, load_runs, save_run
 
 MAX_ATTEMPTS = 3
-IS_INTERRUPTED = threading.Event()
 
 
 def read_verdict(record: Path) -> Run | None:
@@ -98,15 +94,8 @@ def missing_tasks(playdead: str, programs: list[str], rounds: list[str], runs: i
 def main() -> None:
     playdead, programs, rounds, runs, jobs, directory = sys.argv[1:]
     records = Path(directory)
-    signal.signal(signal.SIGINT, lambda *_: IS_INTERRUPTED.set())
-    try:
-        tasks = missing_tasks(playdead, programs.split(","), rounds.split(","), int(runs), records)
-        with ThreadPoolExecutor(int(jobs)) as pool:
-            list(pool.map(Task.measure, tasks))
-    finally:
-        give_to_owner(records)
-    if IS_INTERRUPTED.is_set():
-        sys.exit(INTERRUPTED)
+    tasks = missing_tasks(playdead, programs.split(","), rounds.split(","), int(runs), records)
+    run_tasks((task.measure for task in tasks), int(jobs), records)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,6 @@
 """The command line."""
 
 import argparse
-from pathlib import Path
 
 from etcd_tables import evidence, prepare
 from etcd_tables.command import FILTER_HELP, Command, positive_number
@@ -34,21 +33,12 @@ exit codes:
 COMMAND = Command("etcd-services", DESCRIPTION, EXIT_CODES)
 
 
-def records_directory(text: str) -> Path:
-    COMMAND.read_records(results.load, Path(text))
-    return Path(text).resolve()
-
-
 def parse_arguments() -> argparse.Namespace:
     add = COMMAND.add_argument
     add("--program", action="append", choices=PROGRAMS, metavar="NAME", help=FILTER_HELP)
     add("--round", action="append", choices=ROUNDS, metavar="NAME", help=FILTER_HELP)
     add("--jobs", type=positive_number, metavar="N", help=f"run N drills at the same time [default: {DEFAULT_JOBS}]")
-    add("--resume", type=records_directory, metavar="DIR", help="measure only what the records in DIR lack")
-    args = COMMAND.parse_with_common_options(results.load)
-    if args.resume and args.out:
-        COMMAND.error("--resume cannot be used with --out")
-    return args
+    return COMMAND.parse_with_resume(results.load)
 
 
 def measure(args: argparse.Namespace) -> results.Results:

@@ -5,15 +5,12 @@ python3 -m etcd_services.measure PLAYDEAD PROGRAMS ROUNDS JOBS RECORDS
 
 import itertools
 import json
-import signal
 import subprocess
 import sys
-import threading
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from etcd_tables.command import INTERRUPTED, give_to_owner
+from etcd_tables.command import IS_INTERRUPTED, run_tasks
 from etcd_tables.lab import in_lab
 from etcd_tables.prepare import python_module, run_isolated
 
@@ -22,9 +19,6 @@ from .catalog import ROUND_GROUPS, Service, services
 from .example import prepared
 from .real import is_compared
 from .results import Cell, Row, Run
-
-# Ctrl-C also ends the runs that are in progress, so their results must not be saved.
-IS_INTERRUPTED = threading.Event()
 
 
 @dataclass(frozen=True)
@@ -90,14 +84,8 @@ def batches(playdead: str, programs: list[str], rounds: list[str], records: Path
 def main() -> None:
     playdead, programs, rounds, jobs, directory = sys.argv[1:]
     records = Path(directory)
-    signal.signal(signal.SIGINT, lambda *_: IS_INTERRUPTED.set())
-    try:
-        with ThreadPoolExecutor(int(jobs)) as pool:
-            list(pool.map(Batch.measure, batches(playdead, programs.split(","), rounds.split(","), records)))
-    finally:
-        give_to_owner(records)
-    if IS_INTERRUPTED.is_set():
-        sys.exit(INTERRUPTED)
+    work = batches(playdead, programs.split(","), rounds.split(","), records)
+    run_tasks((batch.measure for batch in work), int(jobs), records)
 
 
 if __name__ == "__main__":

@@ -2,15 +2,20 @@
 
 import argparse
 import os
+import signal
 import subprocess
 import sys
 import tempfile
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NoReturn
 
 INTERRUPTED = 130
+# Ctrl-C also ends the runs that are in progress, so a task must check this before it saves a result or starts a run.
+IS_INTERRUPTED = threading.Event()
 FILTER_HELP = "test only this %(dest)s; can be repeated [possible values: %(choices)s]"
 
 
@@ -41,6 +46,20 @@ class Command(argparse.ArgumentParser):
             args.saved = self.read_records(load, records)
             if not args.saved:
                 self.error(f"{records} has no finished run")
+        return args
+
+    def parse_with_resume(self, load: Callable[[Path], object]) -> argparse.Namespace:
+        """Adds --resume to the common options."""
+
+        def records_directory(text: str) -> Path:
+            self.read_records(load, Path(text))
+            return Path(text).resolve()
+
+        add = self.add_argument
+        add("--resume", type=records_directory, metavar="DIR", help="measure only what the records in DIR lack")
+        args = self.parse_with_common_options(load)
+        if args.resume and args.out:
+            self.error("--resume cannot be used with --out")
         return args
 
     def read_records(self, load: Callable[[Path], object], records: Path) -> object:
@@ -84,3 +103,15 @@ def executable(text: str) -> str:
 def give_to_owner(records: Path) -> None:
     """Gives the files that root has written to the directory's owner."""
     subprocess.run(["chown", "-hR", f"--reference={records}", records], check=True)
+
+
+def run_tasks(tasks: Iterable[Callable[[], None]], jobs: int, records: Path) -> None:
+    """Runs `jobs` tasks at a time. After Ctrl-C, it waits for them and exits."""
+    signal.signal(signal.SIGINT, lambda *_: IS_INTERRUPTED.set())
+    try:
+        with ThreadPoolExecutor(jobs) as pool:
+            list(pool.map(lambda task: task(), tasks))
+    finally:
+        give_to_owner(records)
+    if IS_INTERRUPTED.is_set():
+        sys.exit(INTERRUPTED)

@@ -4,9 +4,10 @@ import pytest
 from etcd_services import catalog, drills, page, results
 from etcd_services.__main__ import report
 from etcd_services.catalog import PROGRAMS, ROUNDS, Service
-from etcd_services.measure import IS_INTERRUPTED, Batch
+from etcd_services.measure import Batch
 from etcd_services.results import Cell, Results, Run
 from etcd_tables import evidence
+from etcd_tables.command import IS_INTERRUPTED
 from etcd_tables.markdown import replace_generated
 from etcd_tables.prepare import ROOT
 from etcd_tables.records import save_versions

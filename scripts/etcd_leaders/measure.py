@@ -22,16 +22,20 @@ from .example import prepared
 from .results import Run, load_runs, save_run
 
 MAX_ATTEMPTS = 3
+VERDICT_EXIT_CODES = (0, 3)
 
 
 def read_verdict(record: Path) -> Run | None:
-    for event in read_turns(record):
-        if event["result"] not in ("passed", "failed") and event["code"] != "not-affected":
-            return None
-        if event["result"] == "passed" and event["step_down_unseen"]:
-            return Run("step-down-unseen")
-        return Run(event["code"], event["both_led_ms"] / 1000)
-    return None
+    """A round ends with its first turn that does not pass."""
+    turns = read_turns(record)
+    if not turns:
+        return None
+    last = turns[-1]
+    if last["result"] not in ("passed", "failed") and last["code"] != "not-affected":
+        return None
+    if last["result"] == "passed" and any(turn["step_down_unseen"] for turn in turns):
+        return Run("step-down-unseen")
+    return Run(last["code"], last["both_led_ms"] / 1000)
 
 
 @dataclass(frozen=True)
@@ -57,8 +61,11 @@ class Task:
             command = ["./drill.sh", "--jobs=1", f"--kinds={self.round}", f"--out={record}"]
             if example.user != "root":
                 command.append(f"--user={example.user}")
-            subprocess.run(command, cwd=example.directory, env=example.environment, stdout=log, stderr=log, check=False)
-        if run := read_verdict(record):
+            drill = subprocess.run(
+                command, cwd=example.directory, env=example.environment, stdout=log, stderr=log, check=False
+            )
+        # An interrupted drill may lack its later turns.
+        if drill.returncode in VERDICT_EXIT_CODES and (run := read_verdict(record)):
             save_run(run, record)
 
     def run_real(self, record: Path) -> None:

@@ -29,7 +29,7 @@ TAKEOVER_MARGIN = 15
 OUTAGE_MARGIN = 5
 WATCH_MARGIN = 10
 BLIP = 0.2
-BLIP_PERIOD = 3
+BLIP_PERIOD = 2.8
 
 
 class BrokenRuleError(Exception):
@@ -105,6 +105,7 @@ def leader_no_quorum(pair: Pair) -> None:
     for port in (member, pair.leader.name):
         ip("lab-switch", "link", "set", port, "master", "minority")
     pair.require_takeover(pair.standby)
+    time.sleep(WATCH_MARGIN)
     ip("lab-switch", "link", "set", member, "master", "br0")
     pair.leader.plug()
     pair.watch_and_kill()

@@ -210,7 +210,7 @@ impl Job<'_> {
     }
 }
 
-fn step_id(round: usize, part: usize) -> String {
+pub(super) fn step_id(round: usize, part: usize) -> String {
     if part == 1 { round.to_string() } else { format!("{round}.{part}") }
 }
 

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 
 use anyhow::Result;
 
-use super::job::{Job, RoundEnd, Run};
-use super::pair::{self, PairLabs};
+use super::job::{Job, RoundEnd, Run, step_id};
+use super::pair::{self, PairLabs, TestedMembers};
 use super::spec::PairFailure;
 use crate::linux::thread::{at_once, lock};
 use crate::recorded_run::WorkFiles;
@@ -38,10 +38,16 @@ impl PairJobs<'_> {
     fn run_job(&self, job: usize) -> Vec<Result<RoundEnd>> {
         let mut ends = Vec::new();
         while let Some((step, failure)) = self.next_round() {
-            let end = self.run_round(failure, step.to_string(), job);
-            let is_broken = !end.as_ref().is_ok_and(|end| end.error.is_none());
-            self.run.is_broken.fetch_or(is_broken, Ordering::Relaxed);
-            ends.push(end);
+            let mut tested = TestedMembers::default();
+            for turn in 1.. {
+                let end = self.run_turn(failure, &mut tested, step_id(step, turn), job);
+                let is_broken = !end.as_ref().is_ok_and(|end| end.error.is_none());
+                self.run.is_broken.fetch_or(is_broken, Ordering::Relaxed);
+                ends.push(end);
+                if self.run.has_ended() || !tested.has_pending_turn() {
+                    break;
+                }
+            }
         }
         ends
     }
@@ -50,7 +56,7 @@ impl PairJobs<'_> {
         if self.run.has_ended() { None } else { lock(&self.pending).pop() }
     }
 
-    fn run_round(&self, failure: PairFailure, step: String, job: usize) -> Result<RoundEnd> {
+    fn run_turn(&self, failure: PairFailure, tested: &mut TestedMembers, step: String, job: usize) -> Result<RoundEnd> {
         let &Run { whole, guard, record, .. } = self.run;
         let setup = match self.labs.create(whole, &step, job, guard) {
             Ok(setup) => setup,
@@ -58,7 +64,12 @@ impl PairJobs<'_> {
         };
 
         let job = Job { number: None, run: self.run, setup: &setup };
-        let end = job.run_step(failure.name(), step, |context| context.record_report(pair::run(failure, context)?))?;
+        let end = job.run_step(failure.name(), step, |context| {
+            let mut report = pair::run(failure, tested, context)?;
+            tested.add_turn(&report);
+            report.has_pending_turn = tested.has_pending_turn();
+            context.record_report(report)
+        })?;
         if end.failed.is_some() {
             let files = WorkFiles::open(&setup.work, &setup.privilege, record);
             lock(&self.work_files).add_directory(failure.name(), files);

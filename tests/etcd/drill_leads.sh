@@ -85,15 +85,17 @@ setsid ./agent.py --ttl 6 &
 wait
 END
   drill 0 "${pair[@]}" --jobs 6 --etcd-tls --etcd-auth --setup 'touch "$PLAYDEAD_WORK/starts"' -- sh -e start.sh
-  holds '[.rounds[] | select(.code == "ok").kind] ==
+  # After a timeout, the agent uses two members, and leader-no-quorum has two turns.
+  turns=$(jq '.rounds | length' drill.json)
+  holds '[.rounds[0, 1, -4, -3, -2, -1].kind] ==
     ["leader-cut-off", "leader-no-quorum", "leader-frozen", "standby-cut-off", "both-alone", "leader-blips"]'
-  holds 'all(.rounds[]; .ttl_ms == 6000 and .both_led_ms == 0 and .copies[].exits == [])'
-  holds 'all(.rounds[:5][]; .takeover_after_kill_ms > 3000)'
-  holds '.rounds[2].copies[0].each_second | test("^L+\\|-{7,}\\|")'
+  holds 'all(.rounds[]; .code == "ok" and .ttl_ms == 6000 and .both_led_ms == 0 and .copies[].exits == [])'
+  holds 'all(.rounds[:-1][]; .takeover_after_kill_ms > 3000)'
+  holds '.rounds[-4].copies[0].each_second | test("^L+\\|-{7,}\\|")'
 
-  [ "$(grep -c ' copy1 copy1 10.77.0.21 x copy1$' starts)" = 6 ]
-  [ "$(grep -c ' copy2 copy2 10.77.0.22 x copy1 copy2$' starts)" = 6 ]
-  [ "$(grep -c ' xx copy1 copy2$' starts)" = 5 ]
+  [ "$(grep -c ' copy1 copy1 10.77.0.21 x copy1$' starts)" = "$turns" ]
+  [ "$(grep -c ' copy2 copy2 10.77.0.22 x copy1 copy2$' starts)" = "$turns" ]
+  [ "$(grep -c ' xx copy1 copy2$' starts)" = $((turns - 1)) ]
   [ "$(cut -d ' ' -f 1 starts | sort -u | xargs)" = '1 2 3 4 5 6' ]
   has_left_nothing
 }
@@ -122,12 +124,25 @@ END
 }
 
 # tier: slow
-test_the_leader_keeps_the_member_that_it_uses_when_that_loses_its_quorum() {
-  # The leader knows only the last member.
-  drill 3 "${pair[@]}" --kinds leader-no-quorum -- sh -c '
-    [ "$PLAYDEAD_COPY" = copy2 ] || ETCD_ENDPOINTS=${ETCD_ENDPOINTS##*,}
-    exec ./agent.py --ttl 6 --defect trusts-stale-read'
-  holds '.rounds[0] | .code == "two-leaders" and .both_led_ms > 3000'
+test_each_member_in_use_gets_a_turn_that_outlasts_a_pause_of_the_leader() {
+  # copy1's agent is sound, and uses etcd1. The loop beside it resumes after a pause if etcd3 still names the first
+  # owner. The frequent requests put etcd1 first, and the health check at the start must not add a turn for etcd2.
+  cat >start.sh <<'END'
+etcdctl endpoint health
+[ "$PLAYDEAD_COPY" = copy1 ] || ETCD_ENDPOINTS=etcd2:2379 exec ./agent.py --ttl 5
+while sleep 0.3; do curl -s etcd1:2379/version >/dev/null; done &
+while sleep 2; do
+  owner=$(ETCDCTL_ENDPOINTS=etcd3:2379 etcdctl get lock --consistency s --print-value-only)
+  if [ -n "$owner" ] && [ "$owner" = "${first:=$owner}" ] && ! ./is-leader.sh; then
+    sleep 7
+    touch "$PLAYDEAD_WORK/resumed"
+  fi
+done &
+ETCD_ENDPOINTS=etcd1:2379 exec ./agent.py --ttl 5
+END
+  drill 3 --etcd --leads '[ -e "$PLAYDEAD_WORK/resumed" ] || ./is-leader.sh' --kinds leader-no-quorum -- sh start.sh
+  holds '[.rounds[] | [.members[], .code]] == [["etcd1", "ok"], ["etcd3", "two-leaders"]]'
+  holds 'all(.rounds[]; .members_in_use == ["etcd1", "etcd3"])'
   has_left_nothing
 }
 

@@ -80,6 +80,17 @@ def test_a_drill_is_a_run_unless_the_machine_spoilt_it(tmp_path, result, code, i
     assert measure.read_verdict(tmp_path) == expected
 
 
+@pytest.mark.parametrize(
+    ("result", "code", "is_first_unseen", "expected"),
+    [("failed", "two-leaders", False, "two-leaders"), ("passed", "ok", True, "step-down-unseen")],
+)
+def test_a_drill_is_as_bad_as_its_worst_turn(tmp_path, result, code, is_first_unseen, expected):
+    first = {"event": "round", "result": "passed", "code": "ok", "step_down_unseen": is_first_unseen, "both_led_ms": 0}
+    second = first | {"result": result, "code": code, "step_down_unseen": False}
+    (tmp_path / "events.jsonl").write_text(f"{json.dumps(first)}\n{json.dumps(second)}")
+    assert measure.read_verdict(tmp_path) == Run(expected)
+
+
 def test_resuming_adds_only_the_missing_runs(tmp_path):
     def missing(runs):
         return [task.method for task in measure.missing_tasks("playdead", ["vault"], ["both-alone"], runs, tmp_path)]

@@ -42,8 +42,8 @@ pub(in crate::drill) struct ServiceCopy {
     pub(super) log: Arc<Mutex<Log>>,
     /// When drill saw the current run reach etcd.
     connected: Option<Instant>,
-    /// The endpoints of etcd that have answered it, in the last sample that had any.
-    pub(in crate::drill) endpoints_in_use: BTreeSet<SocketAddr>,
+    /// In how many samples each endpoint of etcd has answered it. `None` while drill is not counting.
+    answers: Option<BTreeMap<SocketAddr, usize>>,
     next_sample: Instant,
     /// Whether processes were still running after one of its exits.
     pub(in crate::drill) has_left_processes: bool,
@@ -73,7 +73,7 @@ impl ServiceCopy {
                 service,
                 log: Arc::new(Mutex::new(round_log.for_copy(&host.name)?)),
                 connected: None,
-                endpoints_in_use: BTreeSet::new(),
+                answers: None,
                 next_sample: Instant::now(),
                 has_left_processes: false,
             })
@@ -139,9 +139,10 @@ impl ServiceCopy {
         Ok(log.last_exit.clone())
     }
 
-    /// Looks for its first connection to etcd, and runs `--ready` if that is on.
+    /// Looks for its first connection to etcd, counts etcd's answers, and runs `--ready` if that is on.
     pub(in crate::drill) fn poll(&mut self) -> Result<()> {
-        if self.connected.is_none() && self.is_running() && Instant::now() >= self.next_sample {
+        let needs_samples = self.connected.is_none() || self.answers.is_some();
+        if needs_samples && self.is_running() && Instant::now() >= self.next_sample {
             self.sample()?;
         }
 
@@ -165,7 +166,11 @@ impl ServiceCopy {
         let endpoints: BTreeSet<_> = answered.map(|exchange| exchange.contact.endpoint).collect();
         if !endpoints.is_empty() {
             self.connected.get_or_insert_with(Instant::now);
-            self.endpoints_in_use = endpoints;
+        }
+        if let Some(answers) = &mut self.answers {
+            for endpoint in endpoints {
+                *answers.entry(endpoint).or_default() += 1;
+            }
         }
         self.next_sample = Instant::now() + SAMPLE_INTERVAL;
 
@@ -173,6 +178,18 @@ impl ServiceCopy {
         let now = log.start.elapsed();
         log.sockets.add(now, sample);
         Ok(())
+    }
+
+    /// Earlier traffic does not count.
+    pub(in crate::drill) fn start_counting_answers(&mut self) -> Result<()> {
+        self.sample()?;
+        self.answers = Some(BTreeMap::new());
+        Ok(())
+    }
+
+    pub(in crate::drill) fn finish_counting_answers(&mut self) -> Result<BTreeMap<SocketAddr, usize>> {
+        self.sample()?;
+        Ok(self.answers.take().unwrap_or_default())
     }
 
     fn is_running(&self) -> bool {

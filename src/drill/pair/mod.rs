@@ -4,9 +4,10 @@
 //! The round's thread runs the steps and restarts a copy that exits. Each copy's `--leads` has a thread of its own, so
 //! that a slow step cannot delay a check. All of them write to one [`PairRecording`], which is all that the judge sees.
 //!
-//! `start` brings up the pair, `steps` has the failures, and `waits` what the steps wait for.
+//! `start` brings up the pair, `steps` and `no_quorum` have the failures, and `waits` what the steps wait for.
 
 mod journal;
+mod no_quorum;
 mod start;
 mod steps;
 mod waits;
@@ -17,6 +18,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use self::journal::Journal;
+pub(super) use self::no_quorum::TestedMembers;
 use super::client::{LeadsCheck, Log, ServiceCopy};
 use super::context::{RoundContext, SHARED_SUBDIRECTORY, Setup};
 use super::etcd::{Etcd, LabConditions};
@@ -40,6 +42,7 @@ struct PairRound<'a> {
     context: &'a RoundContext<'a>,
     etcd: &'a Etcd,
     options: &'a PairOptions,
+    tested: &'a TestedMembers,
     journal: &'a Journal,
     copies: &'a mut [ServiceCopy],
     /// When to start each copy that has exited by itself.
@@ -68,7 +71,7 @@ impl PairLabs {
 }
 
 /// Returns an error if the pair does not work without a fault.
-pub(super) fn run(failure: PairFailure, context: &RoundContext) -> Result<RoundReport> {
+pub(super) fn run(failure: PairFailure, tested: &TestedMembers, context: &RoundContext) -> Result<RoundReport> {
     let drill = &context.setup.drill;
     let options = drill.pair().context("internal error: the drill has no --leads")?;
     let etcd = context.setup.etcd.as_ref().context("internal error: the pair has no private cluster")?;
@@ -85,7 +88,8 @@ pub(super) fn run(failure: PairFailure, context: &RoundContext) -> Result<RoundR
     }
 
     let journal = &Journal::new(log.start, recording);
-    let mut round = PairRound { context, etcd, options, journal, copies: &mut copies, restarts: [None; 2], log };
+    let mut round =
+        PairRound { context, etcd, options, tested, journal, copies: &mut copies, restarts: [None; 2], log };
     let finished = &CancelToken::new();
     let result = thread::scope(|scope| {
         let _stop_checks = finished.cancel_on_drop();

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use super::PairRound;
 use super::waits::PairState;
@@ -15,7 +15,7 @@ use crate::drill::context::RoundContext;
 use crate::drill::etcd::History;
 use crate::drill::judge::pair::other;
 use crate::drill::spec::PairFailure;
-use crate::fault::{FaultRequest, FlapSchedule, Kind, Lifetime, OpenConnections, PartitionRequest, PeerSpec};
+use crate::fault::{FaultRequest, FlapSchedule, Kind, Lifetime, OpenConnections, PeerSpec};
 use crate::inject::{Sockets, Verdict, apply_flap};
 use crate::ops::{Injection, Subject, TargetSelector};
 use crate::recorded_run::apply_to_nodes;
@@ -25,9 +25,10 @@ const BEYOND_TTL: Duration = Duration::from_secs(5);
 /// After the heal, the pair is watched for this much longer than the TTL. A second leader can appear that late.
 const WATCH_BEYOND_TTL: Duration = Duration::from_secs(10);
 const WATCH_AFTER_REJOIN: Duration = Duration::from_secs(7);
+/// With a period of whole seconds, a client that polls every second would always miss the blips.
 const BLIPS: FlapSchedule = FlapSchedule {
     down: Duration::from_millis(200),
-    up: Duration::from_millis(2800),
+    up: Duration::from_millis(2600),
     jitter: 0,
     seed: 0,
     cycles: None,
@@ -40,7 +41,7 @@ impl PairRound<'_> {
         let ttl = self.journal.lock().ttl;
         match failure {
             PairFailure::LeaderCutOff => self.cut_off_leader(leader)?,
-            PairFailure::LeaderNoQuorum => self.cut_off_with_member(leader)?,
+            PairFailure::LeaderNoQuorum => self.cut_off_with_member(leader, ttl)?,
             PairFailure::LeaderFrozen => self.freeze(leader)?,
             PairFailure::StandbyCutOff => self.cut_off_standby(other(leader), ttl + BEYOND_TTL)?,
             PairFailure::BothAlone => self.stop_etcd(ttl * 2 + BEYOND_TTL)?,
@@ -54,6 +55,8 @@ impl PairRound<'_> {
             self.await_leader()?
         } else {
             self.watch_for(ttl + WATCH_BEYOND_TTL)?;
+            // A member that was cut off rejoins only after TCP's backoff, and the takeover may depend on it.
+            self.await_cluster(Snapshot::is_healthy)?;
             self.replace_leader()?
         };
         self.journal.lock().is_complete = is_complete;
@@ -67,36 +70,6 @@ impl PairRound<'_> {
         self.inject(leader, request, None)?;
         self.hold_until_takeover()?;
         self.heal()
-    }
-
-    /// The member keeps answering pings and serializable reads, and keeps its watches open.
-    fn cut_off_with_member(&mut self, leader: usize) -> Result<()> {
-        let member = self.choose_member(leader)?;
-        let mut majority = self.etcd.names();
-        majority.retain(|name| *name != member);
-        majority.push(self.name(other(leader)));
-        let groups = PartitionRequest::of_groups(vec![vec![self.name(leader), member.clone()], majority]);
-
-        let usual = &self.context.setup.drill.request;
-        let partition = PartitionRequest { name: usual.name.clone(), overrides: usual.overrides(), ..groups };
-        self.commit(&Injection { subject: Subject::Partition(partition), flap: None })?;
-        self.phase(&format!("{} and {member} are cut off", self.name(leader)));
-        self.hold_until_takeover()?;
-        self.heal()
-    }
-
-    /// Returns a member that the leader uses. If possible, the standby does not, so that nothing delays its takeover.
-    fn choose_member(&mut self, leader: usize) -> Result<String> {
-        let mut candidates = self.members_in_use(leader)?;
-        let of_standby = self.members_in_use(other(leader))?;
-        candidates.sort_by_key(|member| of_standby.contains(member));
-        candidates.into_iter().next().context("internal error: the leader has used no member")
-    }
-
-    fn members_in_use(&mut self, copy: usize) -> Result<Vec<String>> {
-        self.copies[copy].sample()?;
-        let endpoints = &self.copies[copy].endpoints_in_use;
-        Ok(endpoints.iter().filter_map(|endpoint| self.etcd.name_at(*endpoint)).map(str::to_owned).collect())
     }
 
     fn freeze(&mut self, leader: usize) -> Result<()> {
@@ -116,7 +89,7 @@ impl PairRound<'_> {
         Ok(())
     }
 
-    fn hold_until_takeover(&mut self) -> Result<()> {
+    pub(super) fn hold_until_takeover(&mut self) -> Result<()> {
         self.await_leader()?;
         // A slow check of the former leader may not have overlapped the new term yet.
         self.watch_for(Duration::ZERO)
@@ -149,7 +122,7 @@ impl PairRound<'_> {
         Ok(())
     }
 
-    fn commit(&mut self, injection: &Injection) -> Result<()> {
+    pub(super) fn commit(&mut self, injection: &Injection) -> Result<()> {
         let RoundContext { setup, faults, step, .. } = self.context;
         let title = self.journal.lock().failure.name();
         let committed = self.while_polling(|| {
@@ -160,7 +133,7 @@ impl PairRound<'_> {
         Ok(())
     }
 
-    fn heal(&mut self) -> Result<()> {
+    pub(super) fn heal(&mut self) -> Result<()> {
         let faults = self.context.faults;
         self.journal.lock().fault.end = self.journal.now();
         self.while_polling(|| faults.heal(|_| true))?;

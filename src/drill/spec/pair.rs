@@ -55,11 +55,11 @@ impl PairFailure {
     pub(crate) fn help(self) -> &'static str {
         match self {
             Self::LeaderCutOff => "the leader silently loses etcd and the other copy",
-            Self::LeaderNoQuorum => "the leader and its member are cut off together",
+            Self::LeaderNoQuorum => "the leader can reach only one member, which has no quorum",
             Self::LeaderFrozen => "the leader is frozen until the standby has taken over",
             Self::StandbyCutOff => "the standby loses etcd for longer than its lease",
             Self::BothAlone => "etcd is really down for two TTLs and 5s",
-            Self::LeaderBlips => "every member refuses the leader for 0.2s of every 3s",
+            Self::LeaderBlips => "every member refuses the leader for 0.2s of every 2.8s",
         }
     }
 }

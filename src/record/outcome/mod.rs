@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-pub(crate) use self::pair::{GapCause, PairMoment, PairOutcome, Stage};
+pub(crate) use self::pair::{GapCause, Missed, PairMoment, PairOutcome, Stage};
 pub(super) use self::wording::nonzero_seconds;
 use super::RoundResult::{self, Failed, Passed, Skipped, Untested};
 

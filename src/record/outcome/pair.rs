@@ -35,20 +35,37 @@ pub(crate) enum PairOutcome {
         copy: String,
         after: Duration,
     },
-    /// This copy did not use etcd under the fault.
-    NotAffected(String),
+    /// This copy did not meet the fault.
+    NotAffected {
+        copy: String,
+        missed: Missed,
+    },
     /// The leadership changed just before the fault, or the round could not find one leader for its next step.
     Unsteady,
     /// The round has passed without an answer from the cut-off leader. Only the gate gives this outcome.
     StepDownUnseen,
 }
 
+/// What a copy did not meet. It selects the wording.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Missed {
+    Cut,
+    Blips,
+    /// The member that was cut off with the leader.
+    Member(String),
+}
+
 /// What the checks showed while there was no leader. It selects the hint, and never the result.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) enum GapCause {
     NoTakeover,
     /// A copy led, but for less than this.
     ShortTerms(Duration),
+    /// The standby used the member that was cut off with the leader.
+    SharedMember {
+        standby: String,
+        member: String,
+    },
     Timeouts,
 }
 
@@ -78,7 +95,7 @@ impl PairOutcome {
             Self::NoLeader { .. } => (Failed, "no-leader"),
             Self::NotRejoined { .. } => (Failed, "not-rejoined"),
             Self::NeedlessTakeover { .. } => (Failed, "needless-takeover"),
-            Self::NotAffected(_) => (Untested, "not-affected"),
+            Self::NotAffected { .. } => (Untested, "not-affected"),
             Self::Unsteady => (Untested, "unsteady"),
             Self::StepDownUnseen => (Untested, "step-down-unseen"),
         }
@@ -98,14 +115,20 @@ impl PairOutcome {
                      {limit:?})",
                     seconds(*length)
                 ))
-                .hint(no_leader_hint(*cause)),
+                .hint(no_leader_hint(cause)),
             Self::NotRejoined { copy, when, length, reason } => summary("did not rejoin")
                 .reason(format!("{copy} was not ready for {}, starting {when}: {reason}", seconds(*length)))
                 .hint("the copy must become a standby again; if it only needs more time, increase --ready-within"),
             Self::NeedlessTakeover { copy, after } => summary("needless takeover")
                 .reason(format!("{copy} took over {} after the leader first lost etcd for 0.2 s", seconds(*after)))
                 .hint("renew the lease as soon as the connection is back, and give it up only when it has expired"),
-            Self::NotAffected(copy) => summary("the failure did not affect the service")
+            Self::NotAffected { copy, missed: Missed::Member(member) } => summary("the leader did not use its member")
+                .reason(format!("{copy} did not use {member} while both were cut off"))
+                .hint("run this round again with --kinds, or give each copy a single, different member"),
+            Self::NotAffected { copy, missed: Missed::Blips } => summary("the blips did not affect the service")
+                .reason(format!("{copy} kept no connection to etcd, and sent no request during a blip"))
+                .hint("a copy that rarely uses etcd meets a blip only by chance; repeat this round, or omit it with --kinds"),
+            Self::NotAffected { copy, missed: Missed::Cut } => summary("the failure did not affect the service")
                 .reason(format!("{copy} did not use etcd during the failure"))
                 .hint("if the service never uses etcd in that role, use --kinds to leave out this round"),
             Self::StepDownUnseen => summary("the cut-off leader did not answer")
@@ -129,13 +152,17 @@ fn two_leaders_hint(stage: Stage) -> &'static str {
     }
 }
 
-fn no_leader_hint(cause: GapCause) -> String {
+fn no_leader_hint(cause: &GapCause) -> String {
     match cause {
         GapCause::NoTakeover => "keep campaigning after an error, with a new lease if the old one has expired; if the takeover is only slow, \
      increase --max-gap".into(),
         GapCause::ShortTerms(least) => {
             format!("a copy took over, but never led for {least:?} in a row; look for an error just after its promotion")
         }
+        GapCause::SharedMember { standby, member } => format!(
+            "{standby} also used {member}, which lost its quorum; give each copy its own member, or all members with a \
+             timeout or keepalive"
+        ),
         GapCause::Timeouts => "every run of --leads timed out; use a check that finishes within 3s".into(),
     }
 }

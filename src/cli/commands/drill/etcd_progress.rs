@@ -59,7 +59,8 @@ impl EtcdProgress {
     /// Returns the title of a step that starts now. Step 1 has no fault, and step 2.3 is the third turn of the first round.
     pub(super) fn begin(&mut self, step: &str, name: &str) -> String {
         if PairFailure::named(name).is_some() {
-            self.pairs.started += 1;
+            let is_first_turn = !step.contains('.');
+            self.pairs.started += usize::from(is_first_turn);
             return format!("[{}] {name}", self.count());
         }
         for job in &mut self.jobs {

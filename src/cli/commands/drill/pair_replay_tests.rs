@@ -11,10 +11,9 @@ use crate::drill::{EtcdOptions, Gate, Limits, PairFailure, PairRecording};
 fn replay(drill: &str, problems: &str) {
     let recordings = load::<PairRecording>(&format!("pair-{drill}"), |_| ());
     let reports: Vec<_> = recordings.iter().map(|(_, recording)| recording.judge()).collect();
-    assert!(
-        reports.iter().map(|report| report.kind).eq(PairFailure::ALL.map(PairFailure::name)),
-        "{drill} lacks a round"
-    );
+    let mut rounds: Vec<_> = reports.iter().map(|report| report.kind).collect();
+    rounds.dedup();
+    assert_eq!(rounds, PairFailure::ALL.map(PairFailure::name), "{drill} lacks a round");
 
     let mut found = Vec::new();
     for report in reports.iter().filter(|report| report.fails_drill()) {
@@ -45,7 +44,7 @@ fn each_round_fails_for_a_defect_of_the_example_agent() {
         "leader-cut-off:two-leaders leader-no-quorum:two-leaders leader-frozen:two-leaders",
     );
     replay("waits-with-expired-lease", "standby-cut-off:no-leader");
-    replay("leads-after-outage", "both-alone:two-leaders");
+    replay("leads-after-outage", "leader-no-quorum:two-leaders both-alone:two-leaders");
     replay("postpones-renewal", "leader-blips:needless-takeover");
     replay(
         "never-takes-over",

@@ -19,7 +19,7 @@ pub(super) fn table(cluster: &str, rounds: &[&RoundReport], limit: Duration) -> 
         ttl = ttl.max(Duration::from_secs_f64(pair.ttl_ms / 1e3));
         let [first, second] = fold(&pair.copies[0].each_second, &pair.copies[1].each_second);
         table.add_row([round.kind.into(), pair.copies[0].name.clone(), first, line(&round.describe_result())]);
-        table.add_row([String::new(), pair.copies[1].name.clone(), second, remarks(pair)]);
+        table.add_row([describe_member(round), pair.copies[1].name.clone(), second, remarks(pair)]);
     }
 
     format!(
@@ -27,6 +27,12 @@ pub(super) fn table(cluster: &str, rounds: &[&RoundReport], limit: Duration) -> 
          L leads   . does not   ? no answer   - dead or frozen   | fault, heal, kill   (limit: TTL + {limit:?})\n",
         table::text(&table)
     )
+}
+
+/// Tells the turns of `leader-no-quorum` apart.
+fn describe_member(round: &RoundReport) -> String {
+    let member = round.etcd.as_ref().and_then(|etcd| etcd.roles.members.first());
+    member.map(|member| format!("  with {member}")).unwrap_or_default()
 }
 
 fn remarks(pair: &PairReport) -> String {

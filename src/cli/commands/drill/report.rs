@@ -150,7 +150,7 @@ fn rounds(events: &[Stamped]) -> Vec<&RoundReport> {
     rounds.sort_by_key(|(step, _)| step_order(step));
 
     // Each job of `--etcd` has a round without a fault. The report has one, and never hides one that did not pass.
-    let baselines = rounds.partition_point(|(step, _)| step_order(step).starts_with(&[1]));
+    let baselines = rounds.partition_point(|(_, round)| round.kind == BASELINE_KIND);
     let shown = rounds.drain(..baselines).min_by_key(|(_, round)| round.result == RoundResult::Passed);
     shown.into_iter().chain(rounds).map(|(_, round)| round).collect()
 }

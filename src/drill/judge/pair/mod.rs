@@ -13,10 +13,12 @@ use std::time::Duration;
 
 pub(crate) use self::recording::PairRecording;
 use self::recording::RESUME_GRACE;
-pub(in crate::drill) use self::recording::{Answer, Check, CopyRecording, MIN_TERM, NotReady, Span, other};
+pub(in crate::drill) use self::recording::{
+    Answer, Check, CopyRecording, IsolatedMember, MIN_TERM, NotReady, Span, other,
+};
 use crate::drill::spec::PairFailure;
-use crate::record::outcome::{GapCause, Note, Outcome, PairMoment, PairOutcome, Stage};
-use crate::record::{CopyReport, EtcdRound, PairReport, RoundReport};
+use crate::record::outcome::{GapCause, Missed, Note, Outcome, PairMoment, PairOutcome, Stage};
+use crate::record::{CopyReport, EtcdRound, MemberRoles, PairReport, RoundReport};
 
 /// A longer pause of drill could hide two leaders.
 const MAX_PAUSE: Duration = Duration::from_secs(3);
@@ -43,11 +45,16 @@ impl PairRecording {
             takeover_after_kill_ms: self.takeover_after_kill().map(ms),
             is_step_down_unseen: self.is_step_down_unseen(),
         };
+        let roles = MemberRoles {
+            members: Vec::from_iter(self.isolated_member()),
+            members_in_use: self.isolated.as_ref().map(|member| member.candidates.clone()).unwrap_or_default(),
+            ..MemberRoles::default()
+        };
         let report = RoundReport {
             kind: self.failure.name(),
             longest_gap_ms: ms(self.longest_gap().map(Span::length).unwrap_or_default()),
             paused_ms: ms(self.longest_pause),
-            etcd: Some(EtcdRound { notes: self.notes(), pair: Some(pair), ..EtcdRound::default() }),
+            etcd: Some(EtcdRound { roles, notes: self.notes(), pair: Some(pair), ..EtcdRound::default() }),
             ..RoundReport::default()
         };
         report.with_outcome(self.outcome())
@@ -108,6 +115,11 @@ impl PairRecording {
         if terms.any(|term| gap.contains(term) && term.length() < MIN_TERM) {
             return GapCause::ShortTerms(MIN_TERM);
         }
+        if let Some(member) = self.isolated.as_ref().filter(|member| member.is_used_by_standby)
+            && gap.start == self.fault.start
+        {
+            return GapCause::SharedMember { standby: self.name(other(self.leader)), member: member.name.clone() };
+        }
         let mut checks = self.copies.iter().flat_map(|copy| &copy.checks).filter(|check| gap.contains(check.span));
         if checks.all(|check| check.answer == Answer::Timeout) { GapCause::Timeouts } else { GapCause::NoTakeover }
     }
@@ -125,9 +137,17 @@ impl PairRecording {
     fn lack_of_evidence(&self) -> Option<PairOutcome> {
         if self.has_missed {
             let victim = if self.failure == PairFailure::StandbyCutOff { other(self.leader) } else { self.leader };
-            return Some(PairOutcome::NotAffected(self.name(victim)));
+            return Some(PairOutcome::NotAffected { copy: self.name(victim), missed: self.missed() });
         }
         (!self.is_complete).then_some(PairOutcome::Unsteady)
+    }
+
+    fn missed(&self) -> Missed {
+        match self.isolated_member() {
+            Some(member) => Missed::Member(member),
+            None if self.failure == PairFailure::LeaderBlips => Missed::Blips,
+            None => Missed::Cut,
+        }
     }
 
     fn pass(&self) -> PairOutcome {
@@ -206,7 +226,7 @@ impl PairRecording {
             return Vec::new();
         }
         let mut notes = Vec::from_iter(self.advise_fencing());
-        if self.is_step_down_unseen() {
+        if self.is_step_down_unseen() && self.takeover().is_some_and(|time| time <= self.fault.length()) {
             notes.push(Note::StepDownUnseen(self.name(self.leader)));
         }
         notes
@@ -230,6 +250,10 @@ impl PairRecording {
         let (stage, start) =
             steps.into_iter().find(|(_, start)| *start <= time).unwrap_or((Stage::Failure, self.fault.start));
         PairMoment { stage, after: time.saturating_sub(start) }
+    }
+
+    fn isolated_member(&self) -> Option<String> {
+        self.isolated.as_ref().map(|member| member.name.clone())
     }
 
     fn name(&self, copy: usize) -> String {

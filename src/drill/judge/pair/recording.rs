@@ -31,7 +31,9 @@ pub(crate) struct PairRecording {
     pub(in crate::drill) leader: usize,
     /// In `both-alone`, it ends when etcd has a quorum again.
     pub(in crate::drill) fault: Span,
-    /// Whether the failure consisted of rules, and no program met them.
+    /// The member that `leader-no-quorum` has cut off.
+    pub(in crate::drill) isolated: Option<IsolatedMember>,
+    /// Whether no program met the failure's rules, or the leader did not use the isolated member.
     pub(in crate::drill) has_missed: bool,
     /// Why the rules may not have lasted.
     pub(in crate::drill) fault_problems: Vec<String>,
@@ -74,6 +76,14 @@ pub(in crate::drill) enum Answer {
 pub(in crate::drill) struct Absence {
     pub(in crate::drill) span: Span,
     pub(in crate::drill) is_freeze: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(in crate::drill) struct IsolatedMember {
+    pub(in crate::drill) name: String,
+    /// The members that the leader used just before the failure.
+    pub(in crate::drill) candidates: Vec<String>,
+    pub(in crate::drill) is_used_by_standby: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::recording::{Answer, Check, CopyRecording, NotReady, PairRecording, Span};
+use super::recording::{Answer, Check, CopyRecording, IsolatedMember, NotReady, PairRecording, Span};
 use crate::drill::spec::PairFailure::{
     self, BothAlone, LeaderBlips, LeaderCutOff, LeaderFrozen, LeaderNoQuorum, StandbyCutOff,
 };
@@ -180,6 +180,37 @@ fn a_round_without_evidence_does_not_pass() {
         ("not-rejoined", true, PairRecording { not_ready: Some(not_ready), is_complete: false, ..sound() }),
     ] {
         assert_eq!((code(&recording), recording.judge().is_due_to_client), (expected, is_excusable));
+    }
+}
+
+fn with_isolated_member(strips: [&str; 2], is_used_by_standby: bool) -> PairRecording {
+    let isolated = Some(IsolatedMember { name: "etcd3".into(), candidates: Vec::new(), is_used_by_standby });
+    PairRecording { isolated, ..round(LeaderNoQuorum, strips) }
+}
+
+#[test]
+fn a_leader_that_ignores_the_isolated_member_does_not_pass() {
+    let recording = with_isolated_member(["LL|LL.......|...|..LLLLL", "..|....LLLLL|LLL|---...."], false);
+    let report = PairRecording { has_missed: true, ..recording }.judge();
+    assert_eq!(report.reasons, ["copy1 did not use etcd3 while both were cut off"]);
+
+    let etcd = report.etcd.unwrap();
+    assert_eq!((etcd.outcome.code(), etcd.roles.members), ("not-affected", vec!["etcd3".into()]));
+}
+
+#[test]
+fn the_hint_blames_a_shared_member_only_for_a_gap_under_the_partition() {
+    let under_partition = ["LL|L??????|LLLLL|---....", "..|.......|.....|..LLLLL"];
+    let after_kill = ["LL|LL.......|...|......", "..|....LLLLL|LLL|------"];
+    for (strips, is_shared, expected) in [
+        (under_partition, true, "copy2 also used etcd3"),
+        (under_partition, false, "keep campaigning"),
+        (after_kill, true, "keep campaigning"),
+    ] {
+        let recording = with_isolated_member(strips, is_shared);
+        let hint = recording.judge().hint.unwrap();
+        assert!(hint.starts_with(expected), "{hint}");
+        assert_eq!((code(&recording), recording.notes()), ("no-leader", Vec::new()));
     }
 }
 

@@ -1,10 +1,12 @@
 """One copy of a program, on its own host in the lab. Each start gets a PID namespace, which holds its daemons too."""
 
 import os
+import re
 import signal
 import subprocess
 import threading
 import time
+from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
@@ -34,6 +36,14 @@ def descendants(pid: int) -> list[int]:
             for child in map(int, path.read_text().split()):
                 found += [child, *descendants(child)]
     return found
+
+
+def count_segments(sockets: str) -> Counter[str]:
+    """How many segments with data each member has sent, by the lines of `ss -Oi`."""
+    counts: Counter[str] = Counter()
+    for member, address in ADDRESSES.items():
+        counts[member] = sum(map(int, re.findall(rf"{re.escape(address)}.* data_segs_in:(\d+)", sockets)))
+    return counts
 
 
 class Host:
@@ -138,8 +148,18 @@ class Host:
 
     def members_in_use(self) -> list[str]:
         """Closed connections count too, because a client of the JSON gateway may not keep one open."""
-        sockets = subprocess.check_output(["ss", "-N", self.name, "-Htan", "dst", MEMBERS], text=True)
+        sockets = self.list_sockets()
         return [member for member, address in ADDRESSES.items() if address in sockets]
+
+    def list_sockets(self) -> str:
+        return subprocess.check_output(["ss", "-N", self.name, "-HOtani", "dst", MEMBERS], text=True)
+
+    def busiest_member(self, seconds: float) -> str:
+        """The member that sends the most segments in that time. Many clients connect to all, and use one."""
+        before = count_segments(self.list_sockets())
+        time.sleep(seconds)
+        after = count_segments(self.list_sockets())
+        return max(self.members_in_use(), key=lambda member: after[member] - before[member])
 
     def send(self, number: signal.Signals) -> None:
         if self.service is None or self.service.poll() is not None:

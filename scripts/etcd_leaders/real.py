@@ -97,9 +97,8 @@ def leader_cut_off(pair: Pair) -> None:
 
 
 def leader_no_quorum(pair: Pair) -> None:
-    """The leader and a member that it uses move to a switch of their own."""
-    of_standby = pair.standby.members_in_use()
-    member = min(pair.leader.members_in_use(), key=lambda member: member in of_standby)
+    """The leader and the member that it uses most move to a switch of their own."""
+    member = pair.leader.busiest_member(pair.ttl)
     ip("lab-switch", "link", "add", "minority", "up", "type", "bridge")
     pair.leader.note(f"cut off with {member}")
     for port in (member, pair.leader.name):

@@ -6,6 +6,7 @@ import pytest
 from etcd_leaders import catalog, measure, page, results
 from etcd_leaders.__main__ import report
 from etcd_leaders.catalog import PROGRAMS, ROUNDS, Service
+from etcd_leaders.host import count_segments
 from etcd_leaders.results import Cell, Results, Run
 from etcd_leaders.terms import Check, longest_pause, overlap
 from etcd_tables import evidence
@@ -89,6 +90,15 @@ def test_a_drill_is_as_bad_as_its_worst_turn(tmp_path, result, code, is_first_un
     second = first | {"result": result, "code": code, "step_down_unseen": False}
     (tmp_path / "events.jsonl").write_text(f"{json.dumps(first)}\n{json.dumps(second)}")
     assert measure.read_verdict(tmp_path) == Run(expected)
+
+
+def test_segments_are_summed_per_member():
+    sockets = """\
+ESTAB 0 0 10.77.0.21:40000 10.77.0.12:2379 cubic segs_in:9 data_segs_out:4 data_segs_in:3 send 1bps
+ESTAB 0 0 [::ffff:10.77.0.21]:40001 [::ffff:10.77.0.12]:2379 cubic data_segs_in:20
+TIME-WAIT 0 0 10.77.0.21:40002 10.77.0.11:2379
+ESTAB 0 0 10.77.0.21:40003 10.77.0.13:2379 cubic data_segs_in:1"""
+    assert count_segments(sockets) == {"etcd1": 0, "etcd2": 23, "etcd3": 1}
 
 
 def test_resuming_adds_only_the_missing_runs(tmp_path):

@@ -89,6 +89,7 @@ END
   turns=$(jq '.rounds | length' drill.json)
   holds '[.rounds[0, 1, -4, -3, -2, -1].kind] ==
     ["leader-cut-off", "leader-no-quorum", "leader-frozen", "standby-cut-off", "both-alone", "leader-blips"]'
+  holds '.rounds[1:-4] | all(.kind == "leader-no-quorum") and (map(.members[0]) | unique | length) == length'
   holds 'all(.rounds[]; .code == "ok" and .ttl_ms == 6000 and .both_led_ms == 0 and .copies[].exits == [])'
   holds 'all(.rounds[:-1][]; .takeover_after_kill_ms > 3000)'
   holds '.rounds[-4].copies[0].each_second | test("^L+\\|-{7,}\\|")'

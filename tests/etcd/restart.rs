@@ -84,6 +84,36 @@ fn a_member_that_was_killed_is_down_although_it_still_answers() {
 }
 
 #[testkit::slow_test]
+fn a_member_that_starts_slowly_runs_when_its_deadlock_is_reported() {
+    let lab = Lab::up(3);
+    let playdead = program();
+    // The second kill fails if the member is down. With an hour to become ready, only an early report ends the step.
+    let text = format!(
+        r#"
+        strict = true
+        [nodes.etcd1]
+        node = "etcd1"
+        commands.kill = "{playdead} lab kill LAB/etcd1"
+        commands.start = "setsid sh -c 'sleep 2; {playdead} lab start LAB/etcd1' >/dev/null 2>&1 &"
+        [nodes.etcd2]
+        node = "etcd2"
+        [nodes.etcd3]
+        node = "etcd3"
+        [[steps]]
+        kill = "all"
+        [[steps]]
+        restart = {{ nodes = "all", ready = "quorum", deadlock = true, within = "1h" }}
+        [[steps]]
+        kill = "etcd1"
+        [[steps]]
+        restart = {{ nodes = "all", order = "all-at-once", ready = "quorum", within = "60s" }}
+        "#
+    );
+    let said = lab.done(&format!("run {} --lab LAB", lab.file("slow-start.toml", &text)));
+    assert!(said.contains("deadlock: ok [") && said.contains("kill etcd1: ok ["), "{said}");
+}
+
+#[testkit::slow_test]
 fn members_that_run_are_stopped_and_started_one_by_one() {
     let lab = Lab::up(3);
     let processes = || -> Vec<_> {

@@ -157,8 +157,7 @@ impl Runner<'_> {
                 return Ok(());
             };
             let timed_out = start.elapsed() >= spec.within.0;
-            // A custom command may not need a quorum, so suspect a deadlock only after the timeout.
-            if (timed_out || !matches!(spec.ready, ReadyCheck::Command(_)))
+            if (timed_out || self.can_report_deadlock_early(&spec.ready, node)?)
                 && let Some(deadlock) = self.find_deadlock(&spec.ready, node, [all, later])?
             {
                 return Err(Failure::Deadlock(deadlock));
@@ -173,6 +172,11 @@ impl Runner<'_> {
                 )));
             }
         }
+    }
+
+    /// A custom command may not need a quorum. A node that is still starting would look down to the next step.
+    fn can_report_deadlock_early(&self, ready: &ReadyCheck, node: &str) -> Result<bool> {
+        Ok(!matches!(ready, ReadyCheck::Command(_)) && self.is_running(node)? != Some(false))
     }
 
     /// Describes the deadlock if `node` waits for a quorum that cannot form. Voters that are down cannot contribute if

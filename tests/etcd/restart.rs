@@ -114,6 +114,47 @@ fn a_member_that_starts_slowly_runs_when_its_deadlock_is_reported() {
 }
 
 #[testkit::slow_test]
+fn a_member_that_never_starts_is_no_deadlock() {
+    let lab = Lab::up(3);
+    let nodes = [1, 2, 3].map(|number| {
+        format!("[nodes.zk{number}]\nnode = \"etcd{number}\"\ncheck = \"zookeeper\"\ncommands.start = \"true\"\n")
+    });
+    for ready in ["ready = \"quorum\"", "ready = \"able\"", "ready.command = \"false\""] {
+        let step = format!("[[steps]]\nrestart = {{ nodes = \"all\", {ready}, deadlock = true, within = \"500ms\" }}");
+        let output = lab.run(&format!("run {} --lab LAB", lab.file("never.toml", &(nodes.concat() + &step))));
+        let said = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(3), "{ready}: {said}");
+        assert!(said.contains("zk1 is not seen running 0.5 s after its start"), "{ready}: {said}");
+    }
+}
+
+#[testkit::slow_test]
+fn only_a_strict_deadlock_needs_a_port_that_shows_the_start() {
+    let lab = Lab::up(3);
+    let run = |flags: &str| {
+        let mut text = String::new();
+        for name in ["etcd1", "etcd2", "etcd3"] {
+            let has_quorum = lab.file(&format!("{name}-has-quorum"), "");
+            text += &format!(
+                "[nodes.on-{name}]\nnode = \"{name}\"\ncheck.command = \"test -e {has_quorum}\"\n\
+                 commands = {{ kill = \"rm {has_quorum}\", start = \"true\" }}\n"
+            );
+        }
+        text += "[[steps]]\nkill = \"all\"\n[[steps]]\n\
+                 restart = { nodes = \"all\", ready = \"quorum\", deadlock = true, within = \"500ms\" }\n";
+        let output = lab.run(&format!("run {} --lab LAB {flags}", lab.file("no-port.toml", &text)));
+        (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+    };
+
+    let (code, said) = run("--strict");
+    assert_eq!(code, Some(3), "{said}");
+    assert!(said.contains("on-etcd1 is not seen running") && said.contains("`peer-port`"), "{said}");
+
+    let (code, said) = run("");
+    assert_eq!(code, Some(0), "{said}");
+}
+
+#[testkit::slow_test]
 fn members_that_run_are_stopped_and_started_one_by_one() {
     let lab = Lab::up(3);
     let processes = || -> Vec<_> {

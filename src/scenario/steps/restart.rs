@@ -13,6 +13,7 @@ use crate::scenario::context::outages::ConfirmedBy;
 use crate::scenario::file::describe;
 use crate::scenario::file::{Order, ReadyCheck, Restart};
 use crate::scenario::state::Runner;
+use crate::strict;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for one run of a readiness command.
@@ -149,6 +150,7 @@ impl Runner<'_> {
         let start = Instant::now();
         let test = spec.ready.test(node);
         let ready = describe::ready(&spec.ready);
+        let within = spec.within.0.as_secs_f64();
         loop {
             let remaining = spec.within.0.saturating_sub(start.elapsed());
             let observed = self.evaluate(&test, &mut Steady::default(), remaining.min(READY_CHECK_TIMEOUT))?;
@@ -157,26 +159,38 @@ impl Runner<'_> {
                 return Ok(());
             };
             let timed_out = start.elapsed() >= spec.within.0;
-            if (timed_out || self.can_report_deadlock_early(&spec.ready, node)?)
+            // A custom command may not need a quorum, so it gets all of its time.
+            if (timed_out || !matches!(spec.ready, ReadyCheck::Command(_)))
                 && let Some(deadlock) = self.find_deadlock(&spec.ready, node, [all, later])?
             {
-                return Err(Failure::Deadlock(deadlock));
+                if self.has_started(node)? {
+                    return Err(Failure::Deadlock(deadlock));
+                }
+                if timed_out {
+                    return Err(Failure::Unmet(format!(
+                        "{node} is not seen running {within:.1} s after its start ({reason}); check its start \
+                         command, or set `client-port` or `peer-port` to a port that it opens without a quorum"
+                    )));
+                }
             }
             if timed_out && let Some(deadlock) = self.stateful_set_deadlock() {
                 return Err(Failure::Deadlock(deadlock));
             }
             if timed_out || !self.cancel.sleep(POLL_INTERVAL) {
-                let took = spec.within.0.as_secs_f64();
                 return Err(Failure::Unmet(format!(
-                    "{node} started, but timed out after {took:.1} s waiting until it {ready} ({reason})"
+                    "{node} started, but timed out after {within:.1} s waiting until it {ready} ({reason})"
                 )));
             }
         }
     }
 
-    /// A custom command may not need a quorum. A node that is still starting would look down to the next step.
-    fn can_report_deadlock_early(&self, ready: &ReadyCheck, node: &str) -> Result<bool> {
-        Ok(!matches!(ready, ReadyCheck::Command(_)) && self.is_running(node)? != Some(false))
+    /// Whether the node's server runs. One that does not is never ready either, but that is no deadlock.
+    fn has_started(&self, node: &str) -> Result<bool> {
+        // Ports come first, because a container can run without its server.
+        if self.context.cluster.node(node).is_ok_and(|node| node.is_member() && node.client_port.is_some()) {
+            return Ok(self.quick_vitals(node)?.is_running() == Some(true));
+        }
+        Ok(self.is_running(node)?.unwrap_or(!strict::is_on()))
     }
 
     /// Describes the deadlock if `node` waits for a quorum that cannot form. Voters that are down cannot contribute if

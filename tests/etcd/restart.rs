@@ -124,7 +124,7 @@ fn a_member_that_never_starts_is_no_deadlock() {
         let output = lab.run(&format!("run {} --lab LAB", lab.file("never.toml", &(nodes.concat() + &step))));
         let said = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(3), "{ready}: {said}");
-        assert!(said.contains("zk1 is not seen running 0.5 s after its start"), "{ready}: {said}");
+        assert!(said.contains("cannot confirm that zk1 is running 0.5 s after its start"), "{ready}: {said}");
     }
 }
 
@@ -143,15 +143,16 @@ fn only_a_strict_deadlock_needs_a_port_that_shows_the_start() {
         text += "[[steps]]\nkill = \"all\"\n[[steps]]\n\
                  restart = { nodes = \"all\", ready = \"quorum\", deadlock = true, within = \"500ms\" }\n";
         let output = lab.run(&format!("run {} --lab LAB {flags}", lab.file("no-port.toml", &text)));
-        (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+        (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
     };
 
     let (code, said) = run("--strict");
     assert_eq!(code, Some(3), "{said}");
-    assert!(said.contains("on-etcd1 is not seen running") && said.contains("`peer-port`"), "{said}");
+    assert!(said.contains("cannot confirm that on-etcd1 is running") && said.contains("`peer-port`"), "{said}");
 
     let (code, said) = run("");
     assert_eq!(code, Some(0), "{said}");
+    assert!(said.contains("cannot tell whether on-etcd1 is running"), "{said}");
 }
 
 #[testkit::slow_test]

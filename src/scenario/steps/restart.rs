@@ -159,7 +159,7 @@ impl Runner<'_> {
                 return Ok(());
             };
             let timed_out = start.elapsed() >= spec.within.0;
-            // A custom command may not need a quorum, so it gets all of its time.
+            // A custom command may not need a quorum, so report a deadlock only after the timeout.
             if (timed_out || !matches!(spec.ready, ReadyCheck::Command(_)))
                 && let Some(deadlock) = self.find_deadlock(&spec.ready, node, [all, later])?
             {
@@ -168,8 +168,9 @@ impl Runner<'_> {
                 }
                 if timed_out {
                     return Err(Failure::Unmet(format!(
-                        "{node} is not seen running {within:.1} s after its start ({reason}); check its start \
-                         command, or set `client-port` or `peer-port` to a port that it opens without a quorum"
+                        "cannot confirm that {node} is running {within:.1} s after its start ({reason}); check its \
+                         start command, and give it a `check` and a `client-port` or `peer-port` that it opens \
+                         without a quorum"
                     )));
                 }
             }
@@ -184,13 +185,20 @@ impl Runner<'_> {
         }
     }
 
-    /// Whether the node's server runs. One that does not is never ready either, but that is no deadlock.
+    /// Whether the node's server is running. A server that never started is not deadlocked.
     fn has_started(&self, node: &str) -> Result<bool> {
         // Ports come first, because a container can run without its server.
-        if self.context.cluster.node(node).is_ok_and(|node| node.is_member() && node.client_port.is_some()) {
+        if self.context.cluster.node(node).is_ok_and(|node| node.is_member() && !node.ports().is_empty()) {
             return Ok(self.quick_vitals(node)?.is_running() == Some(true));
         }
-        Ok(self.is_running(node)?.unwrap_or(!strict::is_on()))
+        match self.is_running(node)? {
+            Some(is_running) => Ok(is_running),
+            None if strict::is_on() => Ok(false),
+            None => {
+                self.record.note(format!("cannot tell whether {node} is running; assuming that it is"));
+                Ok(true)
+            }
+        }
     }
 
     /// Describes the deadlock if `node` waits for a quorum that cannot form. Voters that are down cannot contribute if

@@ -56,6 +56,21 @@ fn verdicts_follow_containers_through_stops_and_restarts() {
     }
 }
 
+#[testkit::extra_test]
+fn a_container_without_its_server_is_no_deadlock() {
+    let machine = Machine::with(&["docker"]);
+    machine.start_cluster("docker");
+    machine.start("docker", "empty", "", "sleep infinity");
+    let run = |containers: [&str; 3], within: &str| {
+        let nodes = containers.map(|name| format!("nodes.{name} = {{ container = '{name}', check = 'etcd' }}\n"));
+        let restart = format!("nodes = {containers:?}, ready = 'quorum', deadlock = true, within = '{within}'");
+        let steps = format!("steps = [{{ kill = 'all' }}, {{ restart = {{ {restart} }} }}]");
+        format!("run {}", machine.file("deadlock.toml", &(nodes.concat() + &steps)))
+    };
+    assert_ends(&machine, &run(["etcd1", "etcd2", "etcd3"], "60s"), 0, "as expected: deadlock");
+    assert_ends(&machine, &run(["empty", "etcd2", "etcd3"], "2s"), 3, "cannot confirm that empty is running");
+}
+
 #[test]
 fn no_entry_point_writes_into_the_host_through_a_container_unless_allowed() {
     let machine = Machine::with(&["docker"]);

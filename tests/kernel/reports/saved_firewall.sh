@@ -104,5 +104,7 @@ test_a_held_fault_loads_with_the_flows_that_it_has_recorded() {
       ip netns exec n1 curl -sZ -m 1 10.0.0.2:7000 "[fd00::2]:7000"
       save_and_load n1'
     grep -E '10.0.0.1 \. [0-9]+ \. 10.0.0.2 \. 7000|10.0.0.2 \. 7000 \. 10.0.0.1' saved.nft
+    # lossy drops ARP too. If that lookup is still failing, no packet reaches the next fault.
+    ip -n n1 neighbour flush all
   done
 }

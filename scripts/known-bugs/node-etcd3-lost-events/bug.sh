@@ -3,7 +3,7 @@ title="A watcher of Node's etcd3 silently loses events when it is disconnected t
 cause="When etcd confirms a resumed watch, the library moves its start revision past the server's current one, before
   the missed events have arrived. After a second disconnect at that moment, the watch resumes after those events. The
   cause was found by reading the library."
-fault="The watcher's member looks dead to it for 200 ms of every 500 ms, until the watcher has reconnected 8 times.
+fault="The watcher's member looks dead to it for 100 ms of every 200 ms, until the watcher has reconnected 8 times.
   Another client keeps writing through another member."
 control="etcdctl watches under the same fault, and reconnects as often."
 observation="the watcher missed"
@@ -14,7 +14,7 @@ program=etcd
 etcd3_version=1.1.2
 client="Node's etcd3 $etcd3_version"
 control_client=etcdctl
-attempts=5
+attempts=10
 needs=(run deb:curl deb:nodejs deb:ca-certificates)
 # NodeSource's nodejs includes npm, and conflicts with Debian's npm.
 command -v npm >/dev/null || needs+=(deb:npm)

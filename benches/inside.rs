@@ -33,6 +33,7 @@ fn fault(count: u32) -> Fault {
         since: "2026-11-30T00:00:00Z".into(),
         scope: None,
         hit_check: playdead::fault::HitCheck::Recorded,
+        allows_no_hits: false,
         members: Vec::new(),
         macs: MacAddresses::default(),
         partition: None,

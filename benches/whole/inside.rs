@@ -47,6 +47,7 @@ fn fault(lifetime: Lifetime) -> Result<Fault> {
         since,
         scope: None,
         hit_check: playdead::fault::HitCheck::Recorded,
+        allows_no_hits: false,
         members: Vec::new(),
         macs: playdead::fault::MacAddresses::default(),
         partition: None,

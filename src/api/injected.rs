@@ -12,22 +12,22 @@ use super::watcher::Watcher;
 use crate::fault::{FlapSchedule, Note, Proto};
 use crate::inject::{
     Approved, BothHits, Cause, Dropped, FaultContext, FaultEvidence, FaultHandle, Hits, LocalBackend, Packets,
-    PartitionNamespace,
+    PartitionNamespace, PlanOptions,
 };
 use crate::linux::thread::lock;
 use crate::strict;
 
 /// An active fault or partition. Healed when dropped: keep it in a variable (`let _ = …` drops it at once).
 ///
-/// With `PLAYDEAD_STRICT=1` in the environment, every fault must last and have hits. If not, [`heal`](Self::heal) and
-/// [`finish`](Self::finish) fail, and dropping it panics. A connection that the fault has closed then counts only if
-/// it is read before the heal.
+/// The fault must last and have hits. If not, [`heal`](Self::heal) and [`finish`](Self::finish) fail, and dropping it
+/// panics. A connection that the fault has closed counts only if it is read before the heal. To turn this off, use
+/// [`Fault::require_hits`](super::Fault::require_hits).
 #[must_use = "the fault is healed when this is dropped"]
 pub struct InjectedFault {
     fault: Arc<Mutex<FaultHandle<LocalBackend>>>,
     watcher: Option<Watcher>,
     notes: Vec<String>,
-    /// Whether the process is strict, and the fault has had no verdict yet.
+    /// Whether the fault requires hits, and has had no verdict yet.
     needs_verdict: bool,
 }
 
@@ -50,12 +50,18 @@ pub struct Traffic {
 }
 
 impl InjectedFault {
+    /// The options of a plan. `PLAYDEAD_STRICT` overrides `allows_no_hits`.
+    pub(super) fn options(allows_no_hits: bool, flap: Option<FlapSchedule>) -> anyhow::Result<PlanOptions> {
+        let is_strict = strict::read_variable()?;
+        Ok(PlanOptions { flap, allows_no_hits: allows_no_hits && !is_strict, ..PlanOptions::default() })
+    }
+
     pub(super) fn commit(
         approved: Approved,
         flap: Option<FlapSchedule>,
         members: Vec<PartitionNamespace>,
     ) -> Result<Self> {
-        strict::follow_variable().map_err(anyhow::Error::from)?;
+        let requires_hits = approved.plans().any(|plan| !plan.fault.allows_no_hits);
         let backend = Box::new(LocalBackend::commit(approved, flap)?);
         let mut fault = FaultHandle::new(backend, FaultContext { members, ..FaultContext::default() });
         if let Err(error) = fault.start_flapping(|_| {}) {
@@ -68,7 +74,7 @@ impl InjectedFault {
             needs_verdict: false,
         };
         injected.watcher = Watcher::start(&injected.fault)?;
-        injected.needs_verdict = strict::is_on();
+        injected.needs_verdict = requires_hits;
         Ok(injected)
     }
 
@@ -123,10 +129,9 @@ impl InjectedFault {
     /// lasted and matched any traffic.
     ///
     /// # Errors
-    /// Fails if the kernel rejects the removal, or if flapping has failed. Also fails, after healing, if a container or
-    /// pod has restarted, or if this process stalled for so long that traffic bypassed the fault. Drop the fault instead
-    /// if the test restarts a container on purpose. With `PLAYDEAD_STRICT=1`, this fails like [`finish`](Self::finish),
-    /// and dropping is no alternative.
+    /// Fails like [`finish`](Self::finish). Without the requirement of hits, it still fails, after healing, if a
+    /// container or pod has restarted, or if this process stalled for so long that traffic bypassed the fault. Drop such
+    /// a fault instead if the test restarts a container on purpose.
     pub fn heal(self) -> Result<()> {
         if self.needs_verdict {
             return self.finish().map(drop);
@@ -140,20 +145,20 @@ impl InjectedFault {
         Ok(fault.backend().fail_on(&early_ends)?)
     }
 
-    /// Heals the fault, and returns the evidence that `--require-hits` judges.
+    /// Heals the fault, and returns its evidence.
     ///
     /// ```no_run
     /// # fn main() -> playdead::Result<()> {
     /// let fault = playdead::Fault::dead_host("10.0.0.12").inject(&playdead::Netns::current()?)?;
     /// // Run the client here.
-    /// fault.finish()?.require_hits()?;
+    /// println!("hit by {:?}", fault.finish()?.hit_by());
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// Fails if the kernel rejects the removal, or if flapping has failed. With `PLAYDEAD_STRICT=1`, also fails like
-    /// [`FaultOutcome::require_hits`].
+    /// Fails if the kernel rejects the removal, or if flapping has failed. Also fails like
+    /// [`FaultOutcome::require_hits`], unless the fault was injected with `require_hits(false)`.
     pub fn finish(mut self) -> Result<FaultOutcome> {
         self.heal_and_judge()
     }
@@ -162,7 +167,7 @@ impl InjectedFault {
         let needs_verdict = std::mem::take(&mut self.needs_verdict);
         let mut healed = lock(&self.fault).heal();
         healed.check()?;
-        healed.evidence.settle_unread_closes();
+        healed.evidence.count_noticed_closes();
 
         let outcome = FaultOutcome { name: self.name(), evidence: healed.evidence };
         if needs_verdict {
@@ -174,7 +179,6 @@ impl InjectedFault {
 
 /// Whether a healed fault lasted and matched traffic. See [`InjectedFault::finish`].
 #[derive(Debug, Clone)]
-#[must_use = "call require_hits to fail a test that the fault did not affect"]
 pub struct FaultOutcome {
     name: String,
     evidence: FaultEvidence,
@@ -182,8 +186,7 @@ pub struct FaultOutcome {
 
 impl FaultOutcome {
     /// Returns the number of packets that matched the fault in both directions, or `None` if its counters were gone.
-    /// It is 0 if no program met the fault. A connection of this process that the fault has closed counts even if it is
-    /// unread, except with `PLAYDEAD_STRICT=1`.
+    /// It is 0 if no program met the fault.
     pub fn hits(&self) -> Option<u64> {
         self.evidence.hits().map(Packets::total)
     }
@@ -242,7 +245,7 @@ impl Drop for InjectedFault {
             && !std::thread::panicking()
             && let Err(error) = self.heal_and_judge()
         {
-            panic!("{error} ({} is set)", strict::VARIABLE);
+            panic!("{error}");
         }
     }
 }

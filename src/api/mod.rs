@@ -26,7 +26,7 @@ use crate::fault::{
     self, Code, Connections, Direction, FaultRequest, Lifetime, Loss, LossScope, Name, PeerSpec, Ports, Proto,
     ResolvedRequest, parse_peers,
 };
-use crate::inject::{self, NetnsTarget, PlanOptions, Sockets};
+use crate::inject::{self, NetnsTarget, Sockets};
 
 /// An error from this library. It displays as one line: what failed, where, and how to fix it.
 pub struct Error(anyhow::Error);
@@ -132,6 +132,7 @@ pub struct Fault {
     except: Vec<Result<Vec<PeerSpec>, String>>,
     name: Option<String>,
     flap: Option<Flap>,
+    allows_no_hits: bool,
     /// An invalid option.
     error: Option<String>,
 }
@@ -189,7 +190,15 @@ impl Fault {
 
     fn of_kind(kind: fault::Kind, peer: impl Display) -> Self {
         let request = FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind, Vec::new()) };
-        Self { request, peers: vec![parse_peer(&peer)], except: Vec::new(), name: None, flap: None, error: None }
+        Self {
+            request,
+            peers: vec![parse_peer(&peer)],
+            except: Vec::new(),
+            name: None,
+            flap: None,
+            allows_no_hits: false,
+            error: None,
+        }
     }
 
     /// Adds another peer.
@@ -298,6 +307,13 @@ impl Fault {
         Self { flap: Some(flap), ..self }
     }
 
+    /// Sets whether the fault must last and have hits, which is the default. See [`InjectedFault`].
+    /// `PLAYDEAD_STRICT=1` in the environment overrides `false`.
+    #[must_use]
+    pub fn require_hits(self, require_hits: bool) -> Self {
+        Self { allows_no_hits: !require_hits, ..self }
+    }
+
     /// Injects the fault into `netns`.
     ///
     /// # Errors
@@ -314,7 +330,7 @@ impl Fault {
         let mut request = self.request()?;
         let targets = [netns.target()?];
         let flap = self.flap.map(|flap| flap.schedule(&mut request.lifetime)).transpose()?;
-        let options = PlanOptions { flap, ..PlanOptions::default() };
+        let options = InjectedFault::options(self.allows_no_hits, flap)?;
         let request = ResolvedRequest::without_nodes(request);
         let resolve = |target: &NetnsTarget, peer: &PeerSpec| inject::look_up(&target.ns, peer);
         let approved = inject::plan_fault(&targets, &request, options, &mut Sockets::default(), &resolve)?;

@@ -22,6 +22,8 @@ use crate::inject::{self, Approved, PartitionNamespace, Sockets};
 ///
 /// let (a, b) = (Netns::named("doc-a")?, Netns::named("doc-b")?);
 /// let partition = Partition::new().group([&a]).group([&b]).inject()?;
+/// # let peer = "10.0.0.2:80".parse().unwrap();
+/// a.probe(peer, std::time::Duration::from_millis(200))?;
 /// partition.heal()?;
 /// # Ok(())
 /// # }
@@ -34,6 +36,7 @@ pub struct Partition<'a> {
     name: Option<String>,
     flap: Option<Flap>,
     overrides: Overrides,
+    allows_no_hits: bool,
 }
 
 impl<'a> Partition<'a> {
@@ -97,6 +100,13 @@ impl<'a> Partition<'a> {
         Self { flap: Some(flap), ..self }
     }
 
+    /// Sets whether the partition must last and have hits, which is the default. See [`InjectedFault`].
+    /// `PLAYDEAD_STRICT=1` in the environment overrides `false`.
+    #[must_use]
+    pub fn require_hits(self, require_hits: bool) -> Self {
+        Self { allows_no_hits: !require_hits, ..self }
+    }
+
     /// Injects the partition into all namespaces at the same time.
     ///
     /// # Errors
@@ -154,7 +164,7 @@ impl<'a> Partition<'a> {
             &partition,
             &nodes,
             &located,
-            inject::PlanOptions::default(),
+            InjectedFault::options(self.allows_no_hits, None)?,
             &mut Sockets::default(),
         )?;
         Ok((

@@ -46,8 +46,8 @@ impl Command {
     pub(super) fn new(args: &CommandArgs) -> Result<Option<Self>> {
         let Some((program, arguments)) = args.command.split_first() else {
             // Clap does not enforce `requires = "command"` when the conflicting `--hold` is present.
-            if args.require_hits || args.inside || args.privileged || args.user.is_some() {
-                let message = "--require-hits, --inside, --user and --privileged need a COMMAND; add one after `--`";
+            if args.inside || args.privileged || args.user.is_some() {
+                let message = "--inside, --user and --privileged need a COMMAND; add one after `--`";
                 return Err(Usage(message.into()).into());
             }
             return Ok(None);

@@ -82,11 +82,8 @@ fn dispatch(Cli { json, verbose, strict: is_strict, mut verb }: Cli) -> Result<E
     if verbose {
         logging::enable();
     }
-    match &mut verb {
-        // A drill always needs evidence. Its `--strict` sets limits, and forbids skips that have a cure.
-        Verb::Drill(args) => args.strict = is_strict,
-        _ => strict::set(is_strict),
-    }
+    verb.set_strict(is_strict);
+    strict::set(is_strict && !matches!(verb, Verb::Drill(_)));
     if let Some(args) = verb.fault_args_mut() {
         args.load_peers()?;
     }
@@ -117,7 +114,7 @@ fn dispatch(Cli { json, verbose, strict: is_strict, mut verb }: Cli) -> Result<E
         Verb::SudoDrill { socket: None } => Ok(ExitCode::SUCCESS),
         Verb::SudoDrill { socket: Some(socket) } => dispatch_with_strict_variable(sudo_drill::take_over(socket)?),
         Verb::Guard => Ok(run::guard()),
-        Verb::Session(_) => session_server::run(&selection.cluster, &selection.selectors, logging::enable),
+        Verb::Session(_) => session_server::run(&selection.cluster, &selection.selectors, is_strict, logging::enable),
         verb => {
             let no_kind = || Usage("flap needs a fault kind, e.g. flap dead-host db1 --up 10s --down 2s".into());
             inject::fault(&selection, &verb.fault().ok_or_else(no_kind)?, json)

@@ -14,7 +14,6 @@ use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::in_own_session;
 use crate::session::protocol::{Hello, PROTOCOL, Request};
 use crate::session::{Client, sudo};
-use crate::strict;
 
 /// Time limit for the login and the first reply.
 pub(crate) const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -46,10 +45,6 @@ impl Node {
                 "remote playdead {version} uses protocol {protocol}, but playdead {own} uses protocol {PROTOCOL}; \
                  install the same version on both hosts"
             )));
-        }
-        // This fails on an older host, which assumes hits, or overlooks leaks and alarms.
-        if strict::is_on() {
-            session.request::<IgnoredAny>(&Request::Strict {}, timeout)?;
         }
         Ok((session, hello))
     }

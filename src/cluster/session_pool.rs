@@ -13,7 +13,6 @@ use crate::fault::partition::shares::NodeFacts;
 use crate::linux::thread::lock;
 use crate::session::protocol::Hello;
 use crate::session::{Capability, Client, REPLY_TIMEOUT};
-use crate::strict;
 
 /// The sessions to one node. No lock is held during a request.
 #[derive(Default)]
@@ -91,8 +90,6 @@ impl SessionPool {
             (sessions.idle.pop(), sessions.generation)
         };
         let mut session = idle.map_or_else(|| node.start_session(), Ok)?;
-        // An older host overlooks alarms. One that has this capability also has the older ones.
-        let needed = if strict::is_on() { Some(Capability::Strict) } else { needed };
         let supported = needed.map_or(Ok(()), |capability| session.require(capability, timeout));
         let reply = supported.and_then(|()| session.call(request, timeout));
         let mut sessions = lock(&self.0);

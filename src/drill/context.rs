@@ -135,8 +135,13 @@ impl Setup {
         dry_run: bool,
         sockets: &mut Sockets,
     ) -> Result<Prepared> {
-        let options =
-            PrepareOptions { dry_run, is_step: true, hit_check: HitCheck::Observed, ..PrepareOptions::default() };
+        let options = PrepareOptions {
+            dry_run,
+            is_step: true,
+            hit_check: HitCheck::Observed,
+            allows_no_hits: true,
+            ..PrepareOptions::default()
+        };
         self.executor.prepare(injection, options, sockets)
     }
 

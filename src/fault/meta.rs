@@ -40,6 +40,8 @@ pub enum Field {
     Cgroups,
     /// The [`MovedCgroups`](super::MovedCgroups).
     Moved,
+    /// Present if `heal` must not require hits.
+    AllowsNoHits,
 }
 
 impl Field {
@@ -52,6 +54,7 @@ impl Field {
             Self::Scope => "meta_scope",
             Self::Cgroups => "meta_cgroups",
             Self::Moved => "meta_moved",
+            Self::AllowsNoHits => "meta_allows_no_hits",
         }
     }
 }

@@ -185,7 +185,7 @@ pub const HEALTH_CHECK_PORTS: RangeInclusive<u16> = 62_500..=62_999;
 pub enum HitCheck {
     /// The rules record nothing, as those of older releases do without a lease or a holder.
     Off,
-    /// The fault has no holder. Its rules record hits, which only a strict heal judges.
+    /// The fault has no holder. Its rules record hits, which only `heal` judges.
     Recorded,
     /// The verdict is only reported. Where an ACK was pending at the commit, repeated data proves nothing.
     Reported,
@@ -237,6 +237,9 @@ pub struct Fault {
     /// Whether the rules record evidence for a verdict.
     #[serde(default, rename = "ignores_health_checks", with = "as_protocol_5")]
     pub hit_check: HitCheck,
+    /// Set by `--no-require-hits`. The tables store it for `heal`.
+    #[serde(default)]
+    pub allows_no_hits: bool,
     /// When the fault ends.
     pub lifetime: Lifetime,
     /// The injection time, in RFC 3339 format and UTC.
@@ -270,6 +273,11 @@ mod as_protocol_5 {
 }
 
 impl Fault {
+    /// Whether a test may fail on the verdict of the holder or of a later `heal`, which is worth a slower injection.
+    pub(crate) fn needs_exact_hits(&self) -> bool {
+        self.hit_check == HitCheck::Required || !self.allows_no_hits
+    }
+
     /// False if a peer's ports begin among those that health checks connect from, because its traffic would look like
     /// theirs.
     pub(crate) fn can_recognize_health_checks(&self) -> bool {

@@ -24,7 +24,7 @@ pub(crate) use commit::local_fault::LocalFault;
 pub(crate) use commit::{commit_when, validate};
 pub(crate) use evidence::escape::{FaultView, Listing, LocatedNode, Nodes, PartitionNamespace, RemoteView, ShareCount};
 pub(crate) use evidence::leak::{LeakProbe, describe_failed_leak_check};
-pub(crate) use evidence::listed::listed_evidence;
+pub(crate) use evidence::listed::ListedEvidence;
 pub(crate) use evidence::scope::contacts;
 pub(crate) use evidence::verdict::{Cause, EarlyEnd, FaultEvidence, Verdict, describe_contacts, describe_gap};
 pub(crate) use evidence::witness::UnreadCloses;

@@ -5,8 +5,7 @@ use std::sync::{Arc, Mutex};
 use anyhow::{Result, bail};
 
 use super::doctor::{self, Finding};
-use super::heal::{HealReport, expand_services, heal};
-use super::heal_verdict::EvidenceReport;
+use super::heal::{HealReport, expand_services, heal_with_evidence};
 use super::health::HealthWatch;
 use super::inside::Inside;
 use super::observer::ObserverHandle;
@@ -29,7 +28,6 @@ use crate::inject::{FaultContext, Program, Sockets};
 use crate::linux::thread::lock;
 use crate::probe::Report;
 use crate::session::sudo::RootSession;
-use crate::strict;
 
 #[derive(Clone)]
 pub(crate) struct Executor {
@@ -146,18 +144,10 @@ impl Executor {
             return sudo.call(&Call::Heal(search, request));
         }
         request.names = expand_services(&self.cluster, request.names)?;
-        let mut evidence = None;
-        if strict::is_on() {
-            let (scope, _) = search.open(&self.cluster)?;
-            evidence = Some(EvidenceReport::read(&self.cluster, scope)?);
-        }
-
         let (scope, skipped) = search.open(&self.cluster)?;
-        let mut report = heal(scope, &request)?;
-        if let Some(evidence) = evidence {
-            evidence.judge(&mut report);
-            report.require_faults();
-        }
+        let mut report = heal_with_evidence(&self.cluster, scope, &request)?;
+        report.judge(&request);
+        report.require_fault_if_strict(&request);
         skipped.add_to(&mut report.notes, &mut report.errors);
         Ok(report)
     }

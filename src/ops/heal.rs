@@ -6,6 +6,7 @@ use anyhow::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 use super::dropped::DropReport;
+use super::heal_verdict::EvidenceReport;
 use super::remote::{Operation, call_all};
 use super::request::HealRequest;
 use super::status::status;
@@ -18,6 +19,8 @@ use crate::shell;
 
 /// Maximum number of faults outside the scope that get their own note.
 const MAX_LISTED: usize = 8;
+const CLEANUP: &str = "in a cleanup step, add --no-require-hits";
+const STRICT_CLEANUP: &str = "in a cleanup step, omit --strict and unset PLAYDEAD_STRICT";
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -30,9 +33,12 @@ pub(crate) struct HealReport {
     pub(crate) notes: Vec<String>,
     /// Whether something that the user named may still be broken.
     pub(crate) is_incomplete: bool,
-    /// Why a strict heal fails.
+    /// Why the verdict fails.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) problems: Vec<String>,
+    /// What the kernels knew before the heal. Only a host's reply to its controller still has it.
+    #[serde(skip_serializing_if = "EvidenceReport::is_empty")]
+    evidence: EvidenceReport,
     /// Healing continues after an error.
     #[serde(default, with = "crate::error::as_reports")]
     pub(crate) errors: Vec<Error>,
@@ -42,17 +48,30 @@ pub(crate) struct HealReport {
 }
 
 impl HealReport {
-    /// For a strict heal: a fault that is gone has left no evidence.
-    pub(crate) fn require_faults(&mut self) {
-        for UnknownName { name, .. } in &self.unknown {
-            self.problems.push(format!("{name} was not active, so its hits cannot be checked"));
+    /// Replaces the evidence by the problems that it shows. A fault that is gone has left no evidence.
+    pub(crate) fn judge(&mut self, request: &HealRequest) {
+        let evidence = std::mem::take(&mut self.evidence);
+        if !request.needs_verdict() {
+            return;
         }
-        if self.healed.is_empty() && self.problems.is_empty() {
-            self.problems.push(
-                "no fault was healed, so there are no hits to check; in a cleanup step, omit --strict and unset \
-                 PLAYDEAD_STRICT"
-                    .into(),
-            );
+        let healed = self.healed.iter().map(|healed| (&healed.name, healed.place.as_str())).collect();
+        let verdict = evidence.judge(&healed, request);
+        self.problems.extend(verdict.problems);
+        self.notes.extend(verdict.notes);
+        // A namespace that could not be read has usually failed the heal in the same way.
+        if self.errors.is_empty() {
+            self.errors = evidence.errors;
+        }
+
+        let cure = if request.strict { STRICT_CLEANUP } else { CLEANUP };
+        for UnknownName { name, .. } in &self.unknown {
+            self.problems.push(format!("{name} was not active, so its hits cannot be checked; {cure}"));
+        }
+    }
+
+    pub(crate) fn require_fault_if_strict(&mut self, request: &HealRequest) {
+        if request.strict && self.healed.is_empty() && self.problems.is_empty() {
+            self.problems.push(format!("no fault was healed, so there are no hits to check; {STRICT_CLEANUP}"));
         }
     }
 }
@@ -104,9 +123,10 @@ pub(super) fn expand_services(cluster: &Cluster, names: Vec<String>) -> Result<V
     Ok(names.into_iter().map(expand).collect::<Result<Vec<_>>>()?.concat())
 }
 
+/// Heals without a verdict.
 pub(crate) fn heal(scope: SearchTargets, request: &HealRequest) -> Result<HealReport> {
     let mut report = match scope.remote_nodes() {
-        Some(nodes) => heal_remote(nodes, request),
+        Some(nodes) => heal_remote(nodes, matches!(scope, SearchTargets::AllNodes(_)), request),
         None => heal_local(scope, request)?,
     };
     for UnknownName { name, others_active } in report.unknown.iter().filter(|_| !request.among_others) {
@@ -118,6 +138,16 @@ pub(crate) fn heal(scope: SearchTargets, request: &HealRequest) -> Result<HealRe
         });
     }
     Ok(report)
+}
+
+/// Like [`heal`], but keeps the evidence for [`HealReport::judge`].
+pub(crate) fn heal_with_evidence(cluster: &Cluster, scope: SearchTargets, request: &HealRequest) -> Result<HealReport> {
+    // Remote hosts read their own.
+    if !request.needs_verdict() || scope.remote_nodes().is_some() {
+        return heal(scope, request);
+    }
+    let evidence = EvidenceReport::read(cluster, scope.try_clone()?, &request.names);
+    Ok(HealReport { evidence, ..heal(scope, request)? })
 }
 
 fn heal_local(scope: SearchTargets, request: &HealRequest) -> Result<HealReport> {
@@ -150,6 +180,7 @@ fn heal_local(scope: SearchTargets, request: &HealRequest) -> Result<HealReport>
         notes: [elsewhere_notes(&elsewhere), local.notes].concat(),
         is_incomplete: local.peer_stays || (!local.unknown.is_empty() && !elsewhere.is_empty()),
         problems: Vec::new(),
+        evidence: EvidenceReport::default(),
         errors: local.failed,
         socket,
     })
@@ -186,18 +217,22 @@ fn elsewhere_notes(elsewhere: &[(NetnsSelector, ActiveFault)]) -> Vec<String> {
     notes
 }
 
-fn heal_remote(nodes: &[Node], request: &HealRequest) -> HealReport {
-    let request = HealRequest { among_others: true, ..request.clone() };
+fn heal_remote(nodes: &[Node], is_whole_cluster: bool, request: &HealRequest) -> HealReport {
+    let request = request.for_host();
     let (replies, errors) = call_all::<HealReport>(nodes, &Operation::Heal(&request), LOGIN_TIMEOUT + request.wait);
     let mut report = HealReport { errors, ..HealReport::default() };
     let mut unknown = BTreeMap::<_, Vec<_>>::new();
     for reply in replies {
         report.healed.extend(reply.document.healed);
+        report.evidence.add(reply.document.evidence);
         report.notes.extend(reply.notes);
         report.is_incomplete |= reply.code != 0;
         for UnknownName { name, others_active } in reply.document.unknown {
             unknown.entry(name).or_default().push(others_active);
         }
+    }
+    if is_whole_cluster && report.errors.is_empty() {
+        report.evidence.check_remote_shares();
     }
     unknown.retain(|_, per_node| per_node.len() == nodes.len());
     report.unknown.extend(

@@ -12,6 +12,7 @@ use crate::fault::{
     Fault, FaultRequest, FlapSchedule, HitCheck, Lifetime, Members, Name, PartitionRequest, PeerSpec, ProgramScope,
     deserialize_list, deserialize_peers, parse_list, parse_names_or_peers, time,
 };
+use crate::inject::PlanOptions;
 use crate::probe::{Keepalive, Options, Request};
 use crate::strict;
 
@@ -27,12 +28,48 @@ pub(crate) struct HealRequest {
     #[serde(with = "time::in_json")]
     pub(crate) wait: Duration,
     /// Other hosts get the same request, so a name that is unknown here is not yet a mistake.
+    /// The reply then has the evidence instead of a verdict.
     pub(crate) among_others: bool,
+    /// `None` leaves the choice to each fault.
+    #[serde(rename = "require-hits", skip_serializing_if = "Option::is_none")]
+    pub(crate) require_hits: Option<bool>,
+    /// Overrides `require_hits`, and also fails if a fault has expired or there is none.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) strict: bool,
 }
 
 impl Default for HealRequest {
     fn default() -> Self {
-        Self { names: Vec::new(), all: false, wait: Duration::from_secs(10), among_others: false }
+        Self {
+            names: Vec::new(),
+            all: false,
+            wait: Duration::from_secs(10),
+            among_others: false,
+            require_hits: None,
+            strict: false,
+        }
+    }
+}
+
+impl HealRequest {
+    /// False if the heal only cleans up.
+    pub(crate) fn needs_verdict(&self) -> bool {
+        self.requires_hits(true)
+    }
+
+    /// `by_default` is the choice of the fault.
+    pub(crate) fn requires_hits(&self, by_default: bool) -> bool {
+        self.strict || self.require_hits.unwrap_or(by_default)
+    }
+
+    /// Whether the caller expects the faults to be active. Otherwise `--for` was their planned end.
+    pub(crate) fn expects_active_faults(&self) -> bool {
+        self.strict || !self.names.is_empty()
+    }
+
+    /// The request for one of several hosts, whose evidence the caller judges together.
+    pub(super) fn for_host(&self) -> Self {
+        Self { among_others: true, require_hits: None, strict: false, ..self.clone() }
     }
 }
 
@@ -194,6 +231,8 @@ pub(crate) struct PrepareOptions {
     /// Labels namespaces with node names, and omits command-line hints from errors. A step has resolved its roles.
     pub(crate) is_step: bool,
     pub(crate) hit_check: HitCheck,
+    /// See [`Fault::allows_no_hits`].
+    pub(crate) allows_no_hits: bool,
     /// A feature that rules out remote nodes.
     #[serde(skip)]
     pub(crate) local_only: Option<&'static str>,
@@ -203,6 +242,10 @@ pub(crate) struct PrepareOptions {
 }
 
 impl PrepareOptions {
+    pub(super) fn for_plan(self, flap: Option<FlapSchedule>) -> PlanOptions {
+        PlanOptions { dry_run: self.dry_run, flap, hit_check: self.hit_check, allows_no_hits: self.allows_no_hits }
+    }
+
     pub(super) fn lifetime_on_remote_nodes(self, lifetime: Lifetime) -> Lifetime {
         self.remote_lease.filter(|_| lifetime == Lifetime::Held).map_or(lifetime, Lifetime::Lease)
     }

@@ -83,6 +83,13 @@ impl Targets {
         deduplicate(selectors.iter().map(open).collect::<Result<_>>()?).map(Self::Local)
     }
 
+    fn try_clone(&self) -> Result<Self> {
+        match self {
+            Self::Local(targets) => targets.iter().map(NetnsTarget::try_clone).collect::<Result<_>>().map(Self::Local),
+            Self::Remote(nodes) => Ok(Self::Remote(nodes.clone())),
+        }
+    }
+
     /// Refuses a `feature` that works only on this host.
     pub(crate) fn require_local(&self, feature: &str) -> Result<()> {
         match self {
@@ -213,6 +220,15 @@ pub(crate) enum SearchTargets {
 impl SearchTargets {
     pub(crate) fn single(target: NetnsTarget) -> Self {
         Self::Named(Targets::Local(vec![target]))
+    }
+
+    pub(super) fn try_clone(&self) -> Result<Self> {
+        Ok(match self {
+            Self::Named(targets) => Self::Named(targets.try_clone()?),
+            Self::AllNodes(targets) => Self::AllNodes(targets.try_clone()?),
+            Self::Nearby => Self::Nearby,
+            Self::Everywhere => Self::Everywhere,
+        })
     }
 
     pub(super) fn remote_nodes(&self) -> Option<&[Node]> {

@@ -22,7 +22,7 @@ pub(crate) enum Capability {
     /// `--except`, and peers with a /0 prefix.
     Selectors,
     Slow,
-    /// The `strict` and `evidence` requests.
+    /// The `strict` request.
     Strict,
     /// `container`, `pod` and `pid` in requests, and faults without a peer.
     Targets,
@@ -109,7 +109,7 @@ pub(super) fn needed_for(request: &Request) -> Option<Capability> {
     match request {
         Request::Doctor => Some(Capability::Doctor),
         Request::Quorum {} => Some(Capability::Quorum),
-        Request::Strict {} | Request::Evidence => Some(Capability::Strict),
+        Request::Strict {} => Some(Capability::Strict),
         Request::Prepare(part) => needed_for_fault(part.fault.as_ref()?),
         Request::Capabilities
         | Request::Hello { .. }

@@ -1,7 +1,6 @@
 //! The messages between a controlling playdead and a remote `playdead session`, one JSON line each.
 //!
-//! Release cef9f62 requires this exact protocol number, so it never changes. That release ignores unknown fields in these
-//! types: a new field needs a default, and a `Capability` if ignoring it would change a result.
+//! Both ends must have the same protocol number. Change it if a host that lacks a field or a rule would change a result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,7 +14,7 @@ use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Fault, FaultRequest, LeftToOtherTargets, Mac, MacAddresses, Name, NoteKind, PartitionExtent};
 use crate::inject::{Closed, Packets};
 
-pub(crate) const PROTOCOL: u32 = 5;
+pub(crate) const PROTOCOL: u32 = 6;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
@@ -42,8 +41,6 @@ pub(crate) enum Request {
     Capabilities,
     /// Makes the session strict.
     Strict {},
-    /// Returns what the kernel knows about each fault, for a strict heal. `ops::EvidenceReport` has the fields.
-    Evidence,
     /// Returns the findings of `playdead doctor`.
     Doctor,
     /// One of the other requests in docs/look-up/session.md.
@@ -89,9 +86,9 @@ pub(crate) struct Part {
     /// An older host ignores this, and then affects these packets a second time.
     #[serde(default, skip_serializing_if = "LeftToOtherTargets::is_empty")]
     pub(crate) left_to_others: LeftToOtherTargets,
-    /// Always set. Release 0.3.0 counts health checks as hits without it, and other releases ignore it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) ignores_health_checks: bool,
+    /// See [`Fault::allows_no_hits`].
+    #[serde(default)]
+    pub(crate) allows_no_hits: bool,
     /// See `ResolvedRequest::machines`. An older host ignores this, and blocks only the nodes' addresses.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) machines: BTreeSet<String>,

@@ -82,7 +82,7 @@ impl RootSession {
     }
 
     /// sudo drops the variable, and the sudoers rule allows no option.
-    fn make_strict(&self) -> Result<()> {
+    pub(crate) fn make_strict(&self) -> Result<()> {
         match self.call::<IgnoredAny>(&Request::Strict {}) {
             Err(error) if is_of::<Usage>(&error) => {
                 let own = env!("CARGO_PKG_VERSION");

@@ -1,5 +1,6 @@
 //! The faults that a session owns, and how its requests find them by name or key.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -16,7 +17,6 @@ use crate::inject::{
     Backend, Cause, FaultHandle, FlapEvent, HealedFault, LocalBackend, NetnsSelector, NetnsTarget, Packets, Sockets,
 };
 use crate::ops::{self, DropReport, FaultSet, Prepared, RenewReport, RenewRequest, SearchTargets, Targets};
-use crate::strict;
 
 pub(super) type SessionFault = FaultHandle<LocalBackend>;
 
@@ -25,7 +25,9 @@ pub(super) struct Faults {
     /// Private, because healing a fault must also record the result in `keys`.
     owned: FaultSet<Slot, LocalBackend>,
     keys: Keys,
-    /// In a strict session, the problems of the replaced faults that no key can find.
+    /// The owned faults that were injected with `"require-hits":false`.
+    without_hits: BTreeSet<Slot>,
+    /// The problems of the replaced faults that no key can find.
     replaced_problems: Vec<String>,
     pub(super) sockets: Sockets,
 }
@@ -48,6 +50,7 @@ impl Faults {
         namespace: Option<NetnsId>,
         prepared: Prepared,
         key: Option<String>,
+        requires_hits: bool,
     ) -> Result<Value> {
         if let Some(key) = &key {
             self.keys.require_unused(key)?;
@@ -64,28 +67,44 @@ impl Faults {
         if let Some(schedule) = flap.filter(|schedule| schedule.jitter > 0) {
             reply["seed"] = schedule.seed.into();
         }
-        self.keep(namespace, fault, key)?;
+        self.keep(namespace, fault, key, requires_hits)?;
         Ok(reply)
     }
 
     /// Takes ownership of a new fault, unless what it has replaced cannot be healed.
-    pub(super) fn keep(&mut self, namespace: Option<NetnsId>, fault: SessionFault, key: Option<String>) -> Result<()> {
+    pub(super) fn keep(
+        &mut self,
+        namespace: Option<NetnsId>,
+        fault: SessionFault,
+        key: Option<String>,
+        requires_hits: bool,
+    ) -> Result<()> {
         let Some(name) = fault.backend().fault().name().cloned() else { return Ok(()) };
         let slot = Slot { namespace, name };
         if let Err(error) = self.replace(&slot, fault) {
             self.owned.take(&slot);
             return Err(error);
         }
+        if requires_hits {
+            self.without_hits.remove(&slot);
+        } else {
+            self.without_hits.insert(slot.clone());
+        }
         if let Some(key) = key {
-            self.keys.add(key, slot);
+            self.keys.add(key, Keyed::new(slot, requires_hits));
         }
         Ok(())
+    }
+
+    /// The setting of an owned fault's injection.
+    pub(super) fn requires_hits(&self, slot: &Slot) -> bool {
+        !self.without_hits.contains(slot)
     }
 
     fn replace(&mut self, slot: &Slot, fault: SessionFault) -> Result<()> {
         let replaced = fault.backend().replaced_names();
         if let Some(previous) = self.owned.insert(slot.clone(), fault) {
-            if strict::is_on() && !self.keys.has_active(slot) {
+            if !self.keys.has_active(slot) && previous.evidence.verdict().fails(self.requires_hits(slot)) {
                 self.replaced_problems.extend(previous.evidence.explain(slot.name.as_str()));
             }
             self.keys.record_heal(slot, &previous);
@@ -106,17 +125,22 @@ impl Faults {
     /// Heals a fault and forgets it, except for the result that its key refers to.
     pub(super) fn heal(&mut self, slot: &Slot) -> Result<HealedFault> {
         let healed = self.owned.heal(slot).context("internal error: the fault is gone")?;
+        self.without_hits.remove(slot);
         self.keys.record_heal(slot, &healed);
         healed.check()?;
         Ok(healed)
     }
 
     /// Returns the problems of the faults that have had no verdict. A running lease stays, for a later heal to judge.
-    pub(super) fn judge_remaining(&mut self) -> Vec<String> {
+    pub(super) fn judge_remaining(&mut self, is_strict: bool) -> Vec<String> {
         let mut problems = std::mem::take(&mut self.replaced_problems);
         self.owned.heal_selected(
             |_, fault| fault.backend().is_held_locally() || fault.has_ended() || fault.backend().has_run_out(),
-            |slot, healed| problems.extend(healed.evidence.explain(slot.name.as_str())),
+            |slot, healed| {
+                if healed.evidence.verdict().fails(is_strict || !self.without_hits.contains(&slot)) {
+                    problems.extend(healed.evidence.explain(slot.name.as_str()));
+                }
+            },
         );
         problems
     }
@@ -181,7 +205,7 @@ impl Faults {
         let is_replaced = is_replaced(&self.owned[&slot]);
         let mut evidence = if heal { self.heal(&slot)?.evidence } else { self.owned[&slot].evidence()? };
         if heal {
-            evidence.settle_unread_closes();
+            evidence.count_noticed_closes();
         }
         // Clients also count to learn whether a fault is still active, which one that leaks is.
         let has_ended = evidence.early_ends.iter().any(|end| heal || end.cause != Cause::Leaked);
@@ -195,8 +219,11 @@ impl Faults {
         if request.later && (request.key.is_none() || !request.heal) {
             bail!(Usage("an outcome request with later needs key and heal".into()));
         }
-        let Keyed { slot, healed, was_reported_pending } = match (&request.name, &request.key) {
-            (Some(name), None) => Keyed::new(self.slot(name, target)?),
+        let mut keyed = match (&request.name, &request.key) {
+            (Some(name), None) => {
+                let slot = self.slot(name, target)?;
+                Keyed::new(slot.clone(), self.requires_hits(&slot))
+            }
             (None, Some(key)) => self.keys.get(key)?.clone(),
             _ => bail!(Usage("outcome needs exactly one of name and key".into())),
         };
@@ -206,29 +233,25 @@ impl Faults {
             self.keys.remove(key);
         }
 
-        let mut healed = match healed {
+        let mut healed = match keyed.healed.take() {
             Some(healed) => healed,
-            None if request.heal => self.heal(&slot)?,
+            None if request.heal => self.heal(&keyed.slot)?,
             None => {
-                let fault = &self.owned[&slot];
+                let fault = &self.owned[&keyed.slot];
                 let is_active = !fault.has_ended();
-                return Ok(request.reply(&slot.name, &fault.evidence()?, &[], is_active));
+                return Ok(request.reply(&keyed, &fault.evidence()?, &[], is_active));
             }
         };
-        if request.later || was_reported_pending {
-            healed.evidence.count_noticed_closes();
-        } else {
-            healed.evidence.settle_unread_closes();
-        }
+        healed.evidence.count_noticed_closes();
 
-        let mut reply = request.reply(&slot.name, &healed.evidence, &healed.notes, false);
-        let may_defer = request.later && !was_reported_pending;
+        let mut reply = request.reply(&keyed, &healed.evidence, &healed.notes, false);
+        let may_defer = request.later && !keyed.was_reported_pending;
         if let Some(key) = &request.key
             && may_defer
             && healed.evidence.awaits_reader()
         {
             reply["pending"] = true.into();
-            self.keys.add_pending(key.clone(), slot, healed);
+            self.keys.add(key.clone(), Keyed { healed: Some(healed), was_reported_pending: true, ..keyed });
         }
         Ok(reply)
     }

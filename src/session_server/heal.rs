@@ -13,8 +13,7 @@ use crate::fault::Name;
 use crate::id::NetnsId;
 use crate::inject::{self, ActiveFault, Backend, EarlyEnd, NetnsTarget, find_active, is_about, may_be_peer};
 use crate::linux::netlink::nft::Nft;
-use crate::ops::{self, DropReport, EvidenceReport, FaultLocation, HealReport, HealRequest, SearchTargets};
-use crate::strict;
+use crate::ops::{self, DropReport, FaultLocation, HealReport, HealRequest, SearchTargets};
 
 pub(super) struct SessionHeal {
     pub(super) report: HealReport,
@@ -25,6 +24,7 @@ pub(super) struct SessionHeal {
 pub(super) fn run(faults: &mut Faults, request: &HealRequest, target: RequestTarget) -> Result<SessionHeal> {
     let mut healing = Healing {
         faults,
+        request,
         names: &request.names,
         rest: request.clone(),
         healed: Vec::new(),
@@ -37,28 +37,26 @@ pub(super) fn run(faults: &mut Faults, request: &HealRequest, target: RequestTar
     healing.heal_active(&target)?;
 
     let mut report = healing.heal_others(target)?;
-    report.healed.splice(0..0, healing.healed);
-    if needs_verdict(request) {
-        report.problems.extend(healing.problems);
-        report.require_faults();
+    // The controller of several hosts judges their evidence together.
+    if !request.among_others {
+        report.judge(request);
     }
+    report.healed.splice(0..0, healing.healed);
+    report.problems.extend(healing.problems);
+    report.require_fault_if_strict(request);
     Ok(SessionHeal { report, early_ends: healing.early_ends })
-}
-
-/// The controller of several hosts judges their evidence together.
-fn needs_verdict(request: &HealRequest) -> bool {
-    strict::is_on() && !request.among_others
 }
 
 /// The progress of a request.
 struct Healing<'a> {
     faults: &'a mut Faults,
+    request: &'a HealRequest,
     names: &'a [String],
     /// The request without the names that are done.
     rest: HealRequest,
     healed: Vec<FaultLocation>,
     early_ends: Vec<(Name, String)>,
-    /// Why the own faults would fail a strict heal.
+    /// Why the own faults fail the verdict.
     problems: Vec<String>,
     has_own_faults: bool,
 }
@@ -119,13 +117,7 @@ impl Healing<'_> {
             return Ok(HealReport::default());
         }
         match target.opened {
-            Ok(opened) if needs_verdict(&self.rest) => {
-                let evidence = EvidenceReport::read(&Cluster::empty(), SearchTargets::single(opened.try_clone()?))?;
-                let mut report = ops::heal(SearchTargets::single(opened), &self.rest)?;
-                evidence.judge(&mut report);
-                Ok(report)
-            }
-            Ok(opened) => ops::heal(SearchTargets::single(opened), &self.rest),
+            Ok(opened) => ops::heal_with_evidence(&Cluster::empty(), SearchTargets::single(opened), &self.rest),
             Err(error) if has_stopped(&error, self.has_own_faults) => Ok(HealReport::default()),
             Err(error) => Err(error),
         }
@@ -147,11 +139,14 @@ impl Healing<'_> {
             is_replaced(fault) || listed.is_some_and(|listed| !fault.backend().fault().is_listed_as(listed))
         });
         let has_expired = self.faults.owned().get(slot).is_some_and(has_expired);
+        let requires_hits = self.request.requires_hits(self.faults.requires_hits(slot));
         let mut evidence = self.faults.heal(slot)?.evidence;
-        if has_expired && strict::is_on() {
-            evidence.early_ends.insert(EarlyEnd::expired_before_heal());
+        if requires_hits {
+            if has_expired && self.request.expects_active_faults() {
+                evidence.early_ends.insert(EarlyEnd::expired_before_heal());
+            }
+            self.problems.extend(evidence.explain(slot.name.as_str()));
         }
-        self.problems.extend(evidence.explain(slot.name.as_str()));
         self.has_own_faults = true;
 
         if evidence.packets.is_some() && !was_gone {

@@ -24,6 +24,8 @@ pub(super) struct Keys(HashMap<String, Keyed>);
 #[derive(Clone)]
 pub(super) struct Keyed {
     pub(super) slot: Slot,
+    /// The setting of the injection.
+    pub(super) requires_hits: bool,
     /// Set once the fault has left its slot.
     pub(super) healed: Option<HealedFault>,
     /// Whether the client has had a pending outcome, so that the next one is final.
@@ -31,8 +33,8 @@ pub(super) struct Keyed {
 }
 
 impl Keyed {
-    pub(super) fn new(slot: Slot) -> Self {
-        Self { slot, healed: None, was_reported_pending: false }
+    pub(super) fn new(slot: Slot, requires_hits: bool) -> Self {
+        Self { slot, requires_hits, healed: None, was_reported_pending: false }
     }
 }
 
@@ -46,12 +48,8 @@ impl Keys {
         Ok(())
     }
 
-    pub(super) fn add(&mut self, key: String, slot: Slot) {
-        self.0.insert(key, Keyed::new(slot));
-    }
-
-    pub(super) fn add_pending(&mut self, key: String, slot: Slot, healed: HealedFault) {
-        self.0.insert(key, Keyed { slot, healed: Some(healed), was_reported_pending: true });
+    pub(super) fn add(&mut self, key: String, keyed: Keyed) {
+        self.0.insert(key, keyed);
     }
 
     pub(super) fn get(&self, key: &str) -> Result<&Keyed> {
@@ -91,10 +89,10 @@ mod tests {
     #[test]
     fn each_key_keeps_the_result_of_its_own_fault() {
         let mut keys = Keys::default();
-        keys.add("elsewhere".into(), slot(2));
-        keys.add("first".into(), slot(1));
+        keys.add("elsewhere".into(), Keyed::new(slot(2), true));
+        keys.add("first".into(), Keyed::new(slot(1), true));
         keys.record_heal(&slot(1), &healed(10));
-        keys.add("second".into(), slot(1));
+        keys.add("second".into(), Keyed::new(slot(1), true));
         keys.record_heal(&slot(1), &healed(20));
         // A third fault in that slot had no key.
         keys.record_heal(&slot(1), &healed(30));
@@ -106,7 +104,7 @@ mod tests {
     #[test]
     fn a_key_stays_in_use_after_its_fault_is_healed() {
         let mut keys = Keys::default();
-        keys.add("k".into(), slot(1));
+        keys.add("k".into(), Keyed::new(slot(1), true));
         keys.record_heal(&slot(1), &healed(1));
         assert!(keys.require_unused("k").unwrap_err().is::<Usage>());
 

@@ -33,16 +33,21 @@ use crate::inject::{NetnsSelector, NetnsTarget};
 use crate::linux::container::EngineEnvironment;
 use crate::linux::rights::is_started_for_other_user;
 use crate::linux::timer;
-use crate::ops::{self, EvidenceReport, SearchTargets, TargetSelector, Targets};
+use crate::ops::{self, TargetSelector, Targets};
 use crate::session::engines::RelayRequest;
 use crate::session::protocol::{Notice, Request, nanos};
 use crate::session::{Capabilities, sudo};
 use crate::{record, strict};
 
 /// Serves requests until stdin closes. Those without a target act on `selectors`.
-pub(crate) fn run(cluster: &Cluster, selectors: &[TargetSelector], enable_logging: fn()) -> Result<ExitCode> {
+pub(crate) fn run(
+    cluster: &Cluster,
+    selectors: &[TargetSelector],
+    is_strict: bool,
+    enable_logging: fn(),
+) -> Result<ExitCode> {
     let sudo_denial = match (selectors.is_empty() && sudo::is_needed()?).then(sudo::session) {
-        Some(Ok(sudo)) => return relay::run(sudo),
+        Some(Ok(sudo)) => return relay::run(sudo, is_strict),
         // Without sudo the session continues, because some requests need no privileges.
         Some(Err(denial)) => Some(denial),
         None => None,
@@ -51,6 +56,7 @@ pub(crate) fn run(cluster: &Cluster, selectors: &[TargetSelector], enable_loggin
         home: Targets::open(cluster, selectors)?.into_single("a session")?,
         is_restricted: is_started_for_other_user(),
         has_controller: false,
+        is_strict,
         faults: Faults::default(),
         delegated: Delegated::default(),
         channel: Channel::open()?,
@@ -79,21 +85,11 @@ pub(crate) fn run(cluster: &Cluster, selectors: &[TargetSelector], enable_loggin
         }
     }
 
-    let problems =
-        if strict::is_on() && !session.has_controller { session.faults.judge_remaining() } else { Vec::new() };
+    let problems = if session.has_controller { Vec::new() } else { session.faults.judge_remaining(session.is_strict) };
     for problem in &problems {
         let _ = writeln!(std::io::stderr(), "playdead: {}", record::line(problem));
     }
     Ok(if problems.is_empty() { ExitCode::SUCCESS } else { 3.into() })
-}
-
-/// The `strict` request.
-fn enable_strict(request: &Map<String, Value>) -> Result<Value> {
-    if let Some(field) = request.keys().find(|field| *field != "do") {
-        bail!(Usage(format!("unknown field {field:?}; a strict request has no fields")));
-    }
-    strict::set(true);
-    Ok(json!({}))
 }
 
 struct Session {
@@ -103,6 +99,7 @@ struct Session {
     is_restricted: bool,
     /// Whether the client is a playdead on another host, which judges the faults itself.
     has_controller: bool,
+    is_strict: bool,
     faults: Faults,
     delegated: Delegated,
     channel: Channel,
@@ -154,7 +151,7 @@ impl Session {
                 let operation: Operation = parse(request)?;
                 let target =
                     if operation.names_fault() { self.target_of_fault(selector) } else { self.target(selector) }?;
-                operation.run(&mut self.faults, target, key)?
+                operation.run(&mut self.faults, target, key, self.is_strict)?
             }
             Request::Quorum {} => json!(quorum::run(request, selector, None)?),
             Request::Delegate {} => {
@@ -168,14 +165,11 @@ impl Session {
                 caller::restrict_engines(engines);
                 // The caller decides, whatever root's environment says.
                 strict::set(false);
+                self.is_strict = false;
                 Value::Null
             }
-            Request::Strict {} => enable_strict(&request)?,
+            Request::Strict {} => self.make_strict(&request)?,
             Request::Capabilities => json!(Capabilities::own()),
-            Request::Evidence => {
-                let scope = SearchTargets::single(self.target(selector)?.opened?);
-                json!(EvidenceReport::read(&Cluster::empty(), scope)?)
-            }
             Request::Doctor => json!(ops::examine(&self.target(selector)?.opened?)?),
             Request::Hello { name } => {
                 let target = self.target(selector)?.opened?;
@@ -183,6 +177,7 @@ impl Session {
                 self.has_controller = true;
                 // The controller decides, whatever this host's environment says.
                 strict::set(false);
+                self.is_strict = false;
                 json!(scheduled::hello(&target.ns)?)
             }
             Request::Clock => json!(nanos(timer::now()?)),
@@ -200,6 +195,16 @@ impl Session {
                 json!(answer_query(&self.target(selector)?.opened?.ns, &query)?)
             }
         })
+    }
+
+    /// The `strict` request.
+    fn make_strict(&mut self, request: &Map<String, Value>) -> Result<Value> {
+        if let Some(field) = request.keys().find(|field| *field != "do") {
+            bail!(Usage(format!("unknown field {field:?}; a strict request has no fields")));
+        }
+        strict::set(true);
+        self.is_strict = true;
+        Ok(json!({}))
     }
 
     fn target(&mut self, selector: Option<NetnsSelector>) -> Result<RequestTarget> {

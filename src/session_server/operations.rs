@@ -44,23 +44,37 @@ impl Operation {
         }
     }
 
-    pub(super) fn run(self, faults: &mut Faults, target: RequestTarget, key: Option<String>) -> Result<Value> {
+    pub(super) fn run(
+        self,
+        faults: &mut Faults,
+        target: RequestTarget,
+        key: Option<String>,
+        is_strict: bool,
+    ) -> Result<Value> {
         let no_nodes = &Cluster::empty();
         let (outcome, errors) = match self {
             Self::Inject(request) => {
                 let target = target.opened?;
                 let namespace = target.ns.id()?;
-                let prepared = request.prepare(target, &mut faults.sockets)?;
-                return faults.commit(Some(namespace), prepared, key);
+                let requires_hits = is_strict || request.require_hits.unwrap_or(true);
+                let prepared = request.prepare(target, requires_hits, &mut faults.sockets)?;
+                return faults.commit(Some(namespace), prepared, key, requires_hits);
             }
             Self::Partition(request) => {
                 target.opened?;
-                let prepared = request.prepare(&mut faults.sockets)?;
-                return faults.commit(None, prepared, key);
+                let requires_hits = is_strict || request.require_hits.unwrap_or(true);
+                let prepared = request.prepare(requires_hits, &mut faults.sockets)?;
+                return faults.commit(None, prepared, key, requires_hits);
             }
             Self::Counters { name } => return faults.counters(&name, target),
-            Self::Outcome(request) => return faults.outcome(&request, target),
-            Self::Heal(request) => {
+            Self::Outcome(mut request) => {
+                if is_strict {
+                    request.require_hits = Some(true);
+                }
+                return faults.outcome(&request, target);
+            }
+            Self::Heal(mut request) => {
+                request.strict |= is_strict;
                 let SessionHeal { report, early_ends } = super::heal::run(faults, &request, target)?;
                 let mut outcome = heal::render(&report, request.names.is_empty());
                 if !early_ends.is_empty() {

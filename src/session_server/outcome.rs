@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::keys::Keyed;
 use crate::fault::{Name, Note};
 use crate::inject::{FaultEvidence, UnreadCloses};
 use crate::ops::DropReport;
@@ -15,8 +16,9 @@ pub(super) struct OutcomeRequest {
     pub(super) key: Option<String>,
     #[serde(default)]
     pub(super) heal: bool,
-    #[serde(default, rename = "require-hits")]
-    pub(super) require_hits: bool,
+    /// `None` leaves the choice to the injection.
+    #[serde(rename = "require-hits")]
+    pub(super) require_hits: Option<bool>,
     /// The client can ask again when its test ends.
     #[serde(default)]
     pub(super) later: bool,
@@ -24,7 +26,8 @@ pub(super) struct OutcomeRequest {
 
 impl OutcomeRequest {
     /// The fields are documented in docs/look-up/session.md.
-    pub(super) fn reply(&self, name: &Name, evidence: &FaultEvidence, notes: &[Note], is_active: bool) -> Value {
+    pub(super) fn reply(&self, fault: &Keyed, evidence: &FaultEvidence, notes: &[Note], is_active: bool) -> Value {
+        let name = &fault.slot.name;
         let verdict = evidence.verdict();
         let mut reply = json!(FaultEvidence { unread_closes: UnreadCloses::default(), ..evidence.clone() });
         reply["name"] = json!(name);
@@ -32,7 +35,7 @@ impl OutcomeRequest {
         reply["raw_packets"] = json!(evidence.packets);
         reply["active"] = is_active.into();
         reply["verdict"] = json!(verdict);
-        reply["fails"] = verdict.fails(self.require_hits).into();
+        reply["fails"] = verdict.fails(self.require_hits.unwrap_or(fault.requires_hits)).into();
         reply["problems"] = evidence.explain(&name.to_string()).into();
         reply["notes"] = Note::texts(notes).into();
         if let Some(dropped) = evidence.dropped {
@@ -46,12 +49,14 @@ impl OutcomeRequest {
 mod tests {
     use super::*;
     use crate::inject::Cause;
+    use crate::session_server::keys::Slot;
 
     fn reply(require_hits: bool, packets: [u64; 2], cause: Option<Cause>) -> Value {
         let request: OutcomeRequest = serde_json::from_value(json!({ "require-hits": require_hits })).unwrap();
         let early_ends = cause.map(|cause| cause.with("why")).into_iter().collect();
         let evidence = FaultEvidence { early_ends, ..FaultEvidence::with_witness(Some(packets)) };
-        request.reply(&"db".parse().unwrap(), &evidence, &[], true)
+        let slot = Slot { namespace: None, name: "db".parse().unwrap() };
+        request.reply(&Keyed::new(slot, !require_hits), &evidence, &[], true)
     }
 
     #[test]

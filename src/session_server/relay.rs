@@ -17,11 +17,14 @@ use crate::session::sudo::RootSession;
 use crate::strict;
 
 /// `sudo` starts the root session. Returns its exit code.
-pub(super) fn run(sudo: Command) -> Result<ExitCode> {
+pub(super) fn run(sudo: Command, mut is_strict: bool) -> Result<ExitCode> {
     let mut client = Channel::open()?;
     let root = RootSession::spawn(sudo, client.closer())?;
+    if is_strict {
+        root.make_strict()?;
+    }
     while let Some(request) = client.receive(None) {
-        let reply = request.map_err(Into::into).and_then(|request| handle(request, &mut client, &root));
+        let reply = request.map_err(Into::into).and_then(|request| handle(request, &mut client, &root, &mut is_strict));
         if (reply.is_err() && root.has_exited()) || !client.reply(reply)? {
             break;
         }
@@ -34,7 +37,12 @@ pub(super) fn run(sudo: Command) -> Result<ExitCode> {
     Ok(shell_code(status).into())
 }
 
-fn handle(mut request: Map<String, Value>, client: &mut Channel, root: &Arc<RootSession>) -> Result<Value> {
+fn handle(
+    mut request: Map<String, Value>,
+    client: &mut Channel,
+    root: &Arc<RootSession>,
+    is_strict: &mut bool,
+) -> Result<Value> {
     let kind = Request::deserialize(&request).ok();
     if kind.as_ref().is_some_and(Request::ends_with_caller) {
         client.exit_with_reader()?;
@@ -47,6 +55,7 @@ fn handle(mut request: Map<String, Value>, client: &mut Channel, root: &Arc<Root
     // This process judges `quorum` itself.
     if let Some(Request::Strict {}) = kind {
         strict::set(true);
+        *is_strict = true;
     }
     Ok(reply)
 }

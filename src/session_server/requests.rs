@@ -17,14 +17,13 @@ use crate::id::ProcessId;
 use crate::inject::{NetnsTarget, PlanOptions, Sockets, apply_flap};
 use crate::linux::process;
 use crate::ops::{self, Executor, Injection, PrepareOptions, Prepared, Subject, Targets};
-use crate::strict;
 
 #[derive(Deserialize)]
 #[serde(try_from = "Map<String, Value>")]
 pub(super) struct Inject {
     request: FaultRequest,
     flap: Option<Flap>,
-    hit_check: HitCheck,
+    pub(super) require_hits: Option<bool>,
 }
 
 /// `#[serde(flatten)]` would accept unknown fields.
@@ -36,15 +35,10 @@ impl TryFrom<Map<String, Value>> for Inject {
         fields.entry("peers").or_insert_with(|| Value::Array(Vec::new()));
         let scope = serde_json::from_value::<Option<String>>(fields.remove("scope").unwrap_or_default())?;
         let scope = scope.as_deref().map(parse_scope).transpose().map_err(serde::de::Error::custom)?;
-        let requires_hits = serde_json::from_value::<Option<bool>>(fields.remove("require-hits").unwrap_or_default())?;
+        let require_hits = serde_json::from_value(fields.remove("require-hits").unwrap_or_default())?;
         let request = FaultRequest { scope, ..serde_json::from_value(fields.into())? };
-        Ok(Self { request, flap, hit_check: hit_check(requires_hits) })
+        Ok(Self { request, flap, require_hits })
     }
-}
-
-/// Without `require-hits`, the client can still set it in `outcome`.
-fn hit_check(requires_hits: Option<bool>) -> HitCheck {
-    HitCheck::required_if(requires_hits.unwrap_or(true) || strict::is_on())
 }
 
 /// `process:PID` is the client itself. If it has not started the session, its PID may mean another process here.
@@ -64,10 +58,11 @@ fn parse_scope(text: &str) -> Result<ProgramScope, String> {
 }
 
 impl Inject {
-    pub(super) fn prepare(self, target: NetnsTarget, sockets: &mut Sockets) -> Result<Prepared> {
-        let Self { mut request, flap, hit_check } = self;
+    pub(super) fn prepare(self, target: NetnsTarget, requires_hits: bool, sockets: &mut Sockets) -> Result<Prepared> {
+        let Self { mut request, flap, .. } = self;
         let flap = flap.map(|flap| flap.schedule(&mut request.lifetime)).transpose()?;
-        let options = PlanOptions { dry_run: false, flap, hit_check };
+        let hit_check = HitCheck::required_if(requires_hits);
+        let options = PlanOptions { dry_run: false, flap, hit_check, allows_no_hits: !requires_hits };
         ops::prepare_fault(&Arc::new(Cluster::empty()), Targets::Local(vec![target]), &request, options, sockets)
     }
 }
@@ -81,7 +76,7 @@ pub(super) struct Partition {
     #[serde(rename = "for")]
     lifetime: Option<Lifetime>,
     flap: Option<Flap>,
-    require_hits: Option<bool>,
+    pub(super) require_hits: Option<bool>,
     #[serde(default)]
     one_way: bool,
     #[serde(default)]
@@ -95,8 +90,9 @@ pub(super) struct Partition {
 }
 
 impl Partition {
-    pub(super) fn prepare(self, sockets: &mut Sockets) -> Result<Prepared> {
-        let options = PrepareOptions { hit_check: hit_check(self.require_hits), ..PrepareOptions::default() };
+    pub(super) fn prepare(self, requires_hits: bool, sockets: &mut Sockets) -> Result<Prepared> {
+        let hit_check = HitCheck::required_if(requires_hits);
+        let options = PrepareOptions { hit_check, allows_no_hits: !requires_hits, ..PrepareOptions::default() };
         let Self {
             groups, name, lifetime, flap, one_way, replace, separate, allow_lockout, allow_host_network, ..
         } = self;

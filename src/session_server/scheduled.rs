@@ -83,7 +83,7 @@ pub(super) fn prepare_and_commit(
     // The controller asks for the evidence by this key, which still works if the target has left the namespace.
     let key = fault.name().map(ToString::to_string);
     let handle = FaultHandle::new(Box::new(LocalBackend::steady(fault)), FaultContext::default());
-    faults.keep(Some(namespace), handle, key)?;
+    faults.keep(Some(namespace), handle, key, !part.allows_no_hits)?;
     Ok(committed)
 }
 

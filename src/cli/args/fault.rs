@@ -9,6 +9,7 @@ use clap::Args;
 use jiff::Timestamp;
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
+use super::hits::HitArgs;
 use super::list::{List, ListParser, entries};
 use super::peers_file;
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
@@ -208,11 +209,16 @@ pub(crate) struct CommitArgs {
     pub(crate) flap: FlapArgs,
     #[command(flatten)]
     pub(crate) run: CommandArgs,
+    #[command(flatten)]
+    pub(crate) hits: HitArgs,
+    /// The global `--strict`, or its variable.
+    #[arg(skip)]
+    pub(crate) strict: bool,
     /// Start COMMAND first, and inject the fault after this long.
     ///
     /// Use this to let a client connect before its peer fails. The fault is validated before COMMAND starts, so its
     /// peers and targets must already exist. If the injection fails later, playdead sends SIGTERM to COMMAND and exits
-    /// with an error. If COMMAND exits first, nothing is injected and --require-hits fails.
+    /// with an error. If COMMAND exits first, nothing is injected and playdead exits with 3.
     ///
     /// Without COMMAND, playdead waits in the foreground and then injects the fault.
     #[arg(long, value_name = "DURATION", value_parser = pause, conflicts_with = "at")]
@@ -275,6 +281,10 @@ impl CommitArgs {
             (None, None) if self.allow_lockout => Lifetime::Lease(LOCKOUT_LEASE),
             (None, None) => Lifetime::Open,
         }
+    }
+
+    pub(crate) fn requires_hits(&self) -> bool {
+        self.strict || self.hits.setting().unwrap_or(true)
     }
 
     /// Acts as if `--hold` was given, but keeps the default time limit of `--allow-lockout`.
@@ -379,16 +389,6 @@ pub(crate) struct CommandArgs {
     /// Start playdead with sudo to use this option. To run COMMAND in the target, use --inside instead.
     #[arg(long, requires = "command", conflicts_with = "user", help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) privileged: bool,
-    /// Exit with 3 if the fault affected no program or leaked traffic.
-    ///
-    /// This catches tests that pass without contacting the peer. Matched packets are hits only if a program caused or
-    /// noticed them (see docs/understand/verdicts.md). Other programs count too, unless you add --scope. A leak is
-    /// traffic that passed despite the fault.
-    ///
-    /// A fault that ended early, e.g. because a node restarted, also fails. If playdead itself failed to keep the fault
-    /// active, it exits with 3 even without this option. If COMMAND fails, its exit code takes precedence.
-    #[arg(long, requires = "command")]
-    pub(crate) require_hits: bool,
     /// Run COMMAND in the target's network namespace.
     ///
     /// COMMAND still runs as you and sees this host's files, but resolves names as the target does. Select exactly one

@@ -11,6 +11,7 @@ mod drill_lab;
 mod drill_leads;
 mod fault;
 mod groups;
+mod hits;
 mod kube;
 mod lab;
 mod legacy;
@@ -52,6 +53,7 @@ pub(crate) use drill::DrillArgs;
 pub(crate) use fault::{
     CommandArgs, CommitArgs, DeadProcessArgs, FaultArgs, HungProcessArgs, HushArgs, LossyArgs, UnreachableArgs,
 };
+pub(crate) use hits::HitArgs;
 pub(crate) use lab::LabArgs;
 pub(crate) use lab::{LabVerb, Nodes, UpArgs};
 pub(crate) use list::{entries, reject_trailing_comma};
@@ -72,7 +74,7 @@ pub(crate) use storm::StormArgs;
 #[command(name = "playdead", version, max_term_width = 100, subcommand_required = true, arg_required_else_help = true)]
 #[command(subcommand_value_name = "SUBCOMMAND", subcommand_help_heading = "Subcommands")]
 #[command(after_help = "Examples:
-  playdead dead-host 10.0.0.12 --strict -- ./test
+  playdead dead-host 10.0.0.12 -- ./test
 
 playdead calls sudo itself, or prints the command to run if it needs a sudo prefix.
 Exit codes: 0 success, 1 error, 2 invalid usage, 3 expectation not met,
@@ -89,7 +91,7 @@ Exit codes (with `-- COMMAND`, the command's exit code is passed on):
   0  success
   1  error
   2  invalid usage
-  3  expectation not met (e.g. --require-hits, --expect)
+  3  expectation not met (e.g. a fault without hits, --expect)
   4  missing privileges or kernel support")]
 pub(crate) struct Cli {
     /// Print the result as JSON.
@@ -116,7 +118,7 @@ pub(crate) enum Verb {
     /// A fault on a whole gateway (no port, every protocol) also stops the traffic that the gateway forwards.
     #[command(alias = "deadhost")]
     #[command(after_help = "Examples:
-  playdead dead-host 10.0.0.12 --strict -- ./test
+  playdead dead-host 10.0.0.12 -- ./test
   playdead dead-host db1 --container client --for 30s")]
     DeadHost(DeadHostArgs),
     /// Simulate a killed process: refuse and close its connections.
@@ -448,6 +450,24 @@ impl Verb {
         }
     }
 
+    /// Passes the global `--strict`, or its variable, to the subcommand.
+    pub(crate) fn set_strict(&mut self, is_strict: bool) {
+        match self {
+            Self::Partition(args) => args.commit.strict = is_strict,
+            Self::Heal(args) => args.strict = is_strict,
+            Self::Probe(args) => args.strict = is_strict,
+            Self::Quorum(args) => args.strict = is_strict,
+            Self::Run(args) => args.play.strict = is_strict,
+            Self::Storm(args) => args.play.strict = is_strict,
+            Self::Drill(args) => args.strict = is_strict,
+            _ => {
+                if let Some(args) = self.fault_args_mut() {
+                    args.commit.strict = is_strict;
+                }
+            }
+        }
+    }
+
     pub(crate) fn place(&self) -> PlaceArgs {
         let nodes_only = |nodes: &Option<PathBuf>, kube: &KubeArgs, checks: &CheckArgs| PlaceArgs {
             checks: checks.clone(),
@@ -505,8 +525,13 @@ impl Verb {
     }
 }
 
+const HEAL_CLEANUP_HELP: &str = "Only clean up: do not fail if a fault had no hits or is gone";
+const HEAL_REQUIRE_HELP: &str = "Also judge faults injected with --no-require-hits, and one side of a partition";
+
 #[derive(Debug, Args)]
 #[command(mut_args(strict::described(strict::HEAL)))]
+#[command(mut_arg("no_require_hits", |arg| arg.help(HEAL_CLEANUP_HELP).long_help(None)))]
+#[command(mut_arg("require_hits", |arg| arg.help(HEAL_REQUIRE_HELP)))]
 pub(crate) struct HealArgs {
     /// Fault names or peers to heal [default: all faults].
     ///
@@ -518,6 +543,11 @@ pub(crate) struct HealArgs {
     /// This includes faults injected by other users.
     #[arg(long)]
     pub(crate) everywhere: bool,
+    #[command(flatten)]
+    pub(crate) hits: HitArgs,
+    /// The global `--strict`, or its variable.
+    #[arg(skip)]
+    pub(crate) strict: bool,
     /// Timeout for a process to release its fault.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(crate) wait: Duration,

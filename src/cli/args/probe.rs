@@ -102,6 +102,9 @@ pub(crate) struct ProbeArgs {
     pub(crate) settle: Duration,
     #[command(flatten)]
     pub(crate) tls: TlsArgs,
+    /// The global `--strict`, or its variable.
+    #[arg(skip)]
+    pub(crate) strict: bool,
 }
 
 impl ProbeArgs {

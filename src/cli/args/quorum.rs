@@ -45,4 +45,7 @@ pub(crate) struct QuorumArgs {
     pub(crate) place: PlaceArgs,
     #[command(flatten)]
     pub(crate) tls: TlsArgs,
+    /// The global `--strict`, or its variable.
+    #[arg(skip)]
+    pub(crate) strict: bool,
 }

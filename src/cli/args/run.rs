@@ -65,4 +65,7 @@ pub(crate) struct PlayArgs {
     pub(crate) allow_host_network: bool,
     #[command(flatten)]
     pub(crate) tls: TlsArgs,
+    /// The global `--strict`, or its variable.
+    #[arg(skip)]
+    pub(crate) strict: bool,
 }

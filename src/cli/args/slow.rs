@@ -17,7 +17,7 @@ The time counts from the injection. playdead stays in the foreground until then,
 #[command(mut_arg("connections", |arg| arg.hide(true)))]
 #[command(mut_arg("hold", |arg| arg.hide(true)))]
 #[command(mut_arg("cycles", |arg| arg.hide_short_help(true)))]
-#[command(mut_arg("require_hits", |arg| arg.hide_short_help(true)))]
+#[command(mut_arg("no_require_hits", |arg| arg.hide_short_help(true)))]
 #[command(mut_arg("lease", |arg| arg.long_help(SLOW_FOR_HELP)))]
 #[command(mut_arg("dry_run", |arg| arg.long_help(None)))]
 pub(crate) struct SlowArgs {

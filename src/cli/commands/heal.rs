@@ -16,7 +16,13 @@ pub(in crate::cli) fn run(selection: &Selection, args: &HealArgs, json: bool) ->
     let search = if is_everywhere { SearchSelector::Everywhere } else { selection.search(SearchSelector::Nearby) };
     let executor = privileges::for_search(&selection.cluster, &search)?;
     start_time::check_and_wait(args.at)?;
-    let request = HealRequest { names: entries(&args.names), wait: args.wait, ..HealRequest::default() };
+    let request = HealRequest {
+        names: entries(&args.names),
+        wait: args.wait,
+        require_hits: args.hits.setting(),
+        strict: args.strict,
+        ..HealRequest::default()
+    };
     let mut report = executor.heal(search, request)?;
     if let Some(socket) = report.socket.take() {
         socket.close_in_background();

@@ -16,7 +16,7 @@ use super::support::{Holder, KernelSupport};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about a namespace, not a state machine")]
 pub struct NetnsFacts {
-    /// The source and destination of each connection that still retransmits old data. Only a strict injection lists them.
+    /// The source and destination of each connection that still retransmits old data. A later `heal` ignores them.
     pub leftovers: Vec<[SocketAddr; 2]>,
     /// The devices on which this host sends: Ethernet, not loopback, and not part of a bridge, bond or team.
     pub devices: Vec<Device>,

@@ -5,47 +5,66 @@
 use anyhow::Result;
 
 use super::verdict::{Cause, EarlyEnd, FaultEvidence};
-use super::witness::{self, Recording};
+use super::witness::{self, RecordedSets, Recording};
 use crate::fault::in_place;
 use crate::inject::companion;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::{Surveyed, counted};
 
-/// Call this before the heal, which erases the evidence.
-pub(crate) fn listed_evidence(namespace: &Surveyed, fault: &ActiveFault) -> FaultEvidence {
-    if let Some(defect) = find_defect(namespace, fault) {
-        return ended(defect);
+/// Reads the evidence of the faults in one namespace. Use it before the heal, which erases the evidence.
+pub(crate) struct ListedEvidence<'a> {
+    namespace: &'a Surveyed,
+    sets: Result<RecordedSets>,
+}
+
+impl<'a> ListedEvidence<'a> {
+    pub(crate) fn of(namespace: &'a Surveyed) -> Self {
+        Self { namespace, sets: RecordedSets::list(&namespace.nft) }
     }
-    read_hits(namespace, fault).unwrap_or_else(|error| FaultEvidence::unverified(&error))
+
+    /// An expired fault keeps its hits. Only the caller knows whether its end was planned.
+    pub(crate) fn read(&self, fault: &ActiveFault) -> FaultEvidence {
+        if let Some(damage) = fault.damage() {
+            return ended(Cause::Damaged.with(format!("{damage} {}", in_place(&self.namespace.place.label))));
+        }
+        match &self.sets {
+            Ok(sets) => self.read_hits(sets, fault).unwrap_or_else(|error| FaultEvidence::unverified(&error)),
+            Err(error) => FaultEvidence::unverified(error),
+        }
+    }
+
+    fn read_hits(&self, sets: &RecordedSets, listed: &ActiveFault) -> Result<FaultEvidence> {
+        // Raw counts include keepalives and health checks, so they prove nothing.
+        let (Some(fault), Some(_)) = (listed.fault(), listed.checks) else {
+            return Ok(ended(
+                Cause::Unverified.with("another version of playdead injected it, so its hits are unknown"),
+            ));
+        };
+
+        let mut packets = listed.hits().without_checks();
+        let mut recording = Recording::default();
+        sets.add_to(&mut recording, listed, &self.namespace.nft)?;
+        for upstream in self.upstreams_of(listed)? {
+            let upstream_sets = RecordedSets::list(&upstream.nft)?;
+            for companion in counted(&upstream.nft, upstream.faults)? {
+                packets = packets + companion.hits().without_checks();
+                upstream_sets.add_to(&mut recording, &companion, &upstream.nft)?;
+            }
+        }
+
+        let hit_by = witness::judge_listed(self.namespace, &fault, &recording)?;
+        Ok(FaultEvidence { packets: Some(packets), hit_by, ..FaultEvidence::default() })
+    }
+
+    /// The namespaces that have a companion of the fault.
+    fn upstreams_of(&self, listed: &ActiveFault) -> Result<Vec<Surveyed>> {
+        if !listed.has_companion {
+            return Ok(Vec::new());
+        }
+        companion::find(std::slice::from_ref(self.namespace), |other| other.name == listed.name).check()
+    }
 }
 
 fn ended(end: EarlyEnd) -> FaultEvidence {
     FaultEvidence { early_ends: [end].into(), ..FaultEvidence::default() }
-}
-
-fn find_defect(namespace: &Surveyed, fault: &ActiveFault) -> Option<EarlyEnd> {
-    if let Some(damage) = fault.damage() {
-        return Some(Cause::Damaged.with(format!("{damage} {}", in_place(&namespace.place.label))));
-    }
-    fault.has_expired().then(EarlyEnd::expired_before_heal)
-}
-
-fn read_hits(namespace: &Surveyed, listed: &ActiveFault) -> Result<FaultEvidence> {
-    // Raw counts include keepalives and health checks, so they prove nothing.
-    let (Some(fault), Some(_)) = (listed.fault(), listed.checks) else {
-        return Ok(ended(Cause::Unverified.with("another version of playdead injected it, so its hits are unknown")));
-    };
-
-    let mut packets = listed.hits().without_checks();
-    let mut recording = Recording::default();
-    witness::add_listed_tables(&mut recording, listed, &namespace.nft)?;
-    for upstream in companion::find(std::slice::from_ref(namespace), |other| other.name == listed.name).check()? {
-        for companion in counted(&upstream.nft, upstream.faults)? {
-            packets = packets + companion.hits().without_checks();
-            witness::add_listed_tables(&mut recording, &companion, &upstream.nft)?;
-        }
-    }
-
-    let hit_by = witness::judge_listed(namespace, &fault, &recording)?;
-    Ok(FaultEvidence { packets: Some(packets), hit_by, ..FaultEvidence::default() })
 }

@@ -9,7 +9,6 @@ use super::witness::{UnreadCloses, Witness, Witnesses};
 use crate::fault::{Contact, Ports, list_at_most};
 use crate::inject::read::counters::Packets;
 use crate::inject::slow::Dropped;
-use crate::strict;
 
 const NO_HITS_ADVICE: &str = "check the peer's address and port, and that the traffic passes through the target \
                               namespace; a fault with --scope lists what the program contacted instead";
@@ -118,24 +117,6 @@ impl FaultEvidence {
     /// The matched packets, which are zero unless a program has met the fault. Released clients judge by these counts.
     pub(crate) fn hits(&self) -> Option<Packets> {
         self.packets.map(|packets| if self.hit_by.is_empty() { Packets::default() } else { packets })
-    }
-
-    /// For a host whose release knows only the counts.
-    pub(crate) fn assume_witness(&mut self) {
-        if self.packets.is_some_and(|packets| packets.total() > 0) {
-            self.hit_by.insert(Witness::default());
-            self.gaps.insert("a host's playdead is older than 0.4.0, so every matched packet counts as a hit".into());
-        }
-    }
-
-    /// Counts the unread closes of playdead's callers as hits. For a caller that cannot ask again when its test ends.
-    /// A strict process assumes nothing, and counts only the closes that were read.
-    pub(crate) fn settle_unread_closes(&mut self) {
-        if strict::is_on() {
-            self.count_noticed_closes();
-        } else {
-            self.hit_by.extend(self.unread_closes.take_callers());
-        }
     }
 
     /// Counts the closes that programs have noticed since the heal.
@@ -266,9 +247,8 @@ impl From<Witnesses> for FaultEvidence {
 }
 
 impl Verdict {
-    /// Whether a test that ran under the fault must fail. A strict process always requires hits.
+    /// Whether a test that ran under the fault must fail.
     pub(crate) fn fails(self, require_hits: bool) -> bool {
-        let require_hits = require_hits || strict::is_on();
         self == Self::Lost || (require_hits && self != Self::Tested)
     }
 }
@@ -321,7 +301,10 @@ mod tests {
             (evidence(Some([9, 9]), &[Cause::Moved]), Verdict::EndedEarly, [false, true]),
             (evidence(Some([9, 9]), &[Cause::Removed, Cause::Lapsed]), Verdict::Lost, [true, true]),
         ] {
-            assert_eq!((evidence.verdict(), [false, true].map(|strict| verdict.fails(strict))), (verdict, fails));
+            assert_eq!(
+                (evidence.verdict(), [false, true].map(|require_hits| verdict.fails(require_hits))),
+                (verdict, fails)
+            );
             assert_eq!(evidence.problems("x").is_empty(), verdict == Verdict::Tested);
         }
     }

@@ -57,6 +57,7 @@ pub(super) struct Resolved {
     pub(super) except: Vec<ResolvedPeer>,
     pub(super) scope: Option<ResolvedScope>,
     pub(super) hit_check: HitCheck,
+    pub(super) allows_no_hits: bool,
     /// See [`ResolvedRequest`](crate::fault::ResolvedRequest) for these three.
     pub(super) machines: BTreeSet<String>,
     pub(super) names_processes: bool,
@@ -98,6 +99,7 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
         except: selection.except,
         scope: resolved.scope,
         hit_check: resolved.hit_check,
+        allows_no_hits: resolved.allows_no_hits,
         ..unnamed_fault(request, selection.peers, since)
     };
     families::include_other_loopback(snapshot, &mut fault)?;
@@ -214,6 +216,7 @@ fn unnamed_fault(request: &FaultRequest, peers: Vec<ResolvedPeer>, since: String
         connections: request.connections,
         scope: None,
         hit_check: HitCheck::default(),
+        allows_no_hits: false,
         lifetime: request.lifetime,
         since,
         members: Vec::new(),

@@ -37,6 +37,8 @@ pub(crate) struct PlanOptions {
     pub(crate) dry_run: bool,
     pub(crate) flap: Option<FlapSchedule>,
     pub(crate) hit_check: HitCheck,
+    /// See [`Fault::allows_no_hits`](crate::fault::Fault::allows_no_hits).
+    pub(crate) allows_no_hits: bool,
 }
 
 /// Validates the request, plans it for each namespace and runs the safety checks. Then prepares its processes and devices.
@@ -231,6 +233,7 @@ impl<'a> Part<'a> {
     fn plan(self, snapshot: &Snapshot, program: Option<Arc<Program>>, options: PlanOptions) -> Result<FaultPlan> {
         let Self { target, nft, request, mut resolved, host_names } = self;
         resolved.hit_check = options.hit_check;
+        resolved.allows_no_hits = options.allows_no_hits;
         if request.kind == Kind::DeadHost {
             for login in ssh_logins::connections(snapshot)? {
                 resolved.login_addresses.extend([login.local.ip(), login.remote.ip()]);

@@ -103,7 +103,8 @@ pub(crate) fn plan_partition(
         let snapshot = Snapshot::of(&target.ns);
         let nft = sockets.open(target)?;
 
-        let mut plan = share_plan(target, &snapshot, &nft, Fault { hit_check: options.hit_check, ..share })?;
+        let share = Fault { hit_check: options.hit_check, allows_no_hits: options.allows_no_hits, ..share };
+        let mut plan = share_plan(target, &snapshot, &nft, share)?;
         plan.naming = Naming::of(request.name.as_ref(), request.overrides.replace);
         plan.separate = request.separate;
         warnings.extend(forwarded::note(&plan, &snapshot)?);
@@ -151,6 +152,7 @@ pub(crate) fn block_inbound(mut peers: Vec<ResolvedPeer>, lifetime: Lifetime) ->
         connections: Connections::All,
         scope: None,
         hit_check: HitCheck::default(),
+        allows_no_hits: false,
         lifetime,
         since: now(),
         members: Vec::new(),

@@ -38,6 +38,8 @@ pub(crate) struct ActiveFault {
     /// The endpoints that are blocked for a local process's shared user.
     pub(in crate::inject) endpoints: BTreeSet<SocketAddr>,
     pub(in crate::inject) has_companion: bool,
+    /// See [`Fault::allows_no_hits`].
+    pub(crate) allows_no_hits: bool,
     pub(crate) with: Vec<IpNet>,
     pub(crate) except: Vec<ResolvedPeer>,
     pub(in crate::inject) macs: MacAddresses,
@@ -170,6 +172,7 @@ impl ActiveFault {
             connections: meta.connections,
             scope: self.scope.clone(),
             hit_check: if self.checks.is_some() { HitCheck::Reported } else { HitCheck::Off },
+            allows_no_hits: self.allows_no_hits,
             lifetime,
             since: meta.since.clone(),
             members: Vec::new(),

@@ -29,7 +29,6 @@ use crate::nft::{
     BLOCKED_MACS, CHECKS_FROM, CHECKS_TO, CONNECTED_MACS, COVERED_SET, ENDPOINT_SETS, Family, GATE_SET, READ_BACK,
     RUNNING_SET, disjoint, read_back, uncovered,
 };
-use crate::strict;
 
 /// Returns `None` if the ruleset cannot be read. A dry run then assumes that the kernel supports every feature.
 pub(crate) fn readable(nft: &Nft) -> Option<&Nft> {
@@ -113,6 +112,8 @@ fn read_field(fault: &mut ActiveFault, chain: ChainInfo) {
         fault.moved = Some(MovedCgroups::from_field(&chain.comment.unwrap_or_default()));
     } else if chain.name == Field::Companion.chain() {
         fault.has_companion = true;
+    } else if chain.name == Field::AllowsNoHits.chain() {
+        fault.allows_no_hits = true;
     } else if chain.name == Field::Shape.chain()
         && let Some(Meta { kind: Kind::Slow(shape), .. }) = &mut fault.meta
     {
@@ -209,12 +210,7 @@ fn read_gate(nft: &Nft, fault: &mut ActiveFault) -> Result<()> {
 
 /// Finds expired faults, whose rules every packet still traverses. To save a request per fault, this skips faults whose
 /// original lease is still running, even if `renew` has shortened it.
-///
-/// Callers delete them. A strict process finds none, because a later heal must see that they have expired.
 pub(crate) fn expired_to_delete(nft: &Nft) -> Result<Vec<ActiveFault>> {
-    if strict::is_on() {
-        return Ok(Vec::new());
-    }
     let now = Timestamp::now();
     let is_due = |fault: &FaultSummary| fault.meta.as_ref().and_then(Meta::lease_end).is_some_and(|end| end <= now);
     let mut faults = search(nft, |fault| !fault.has_owner && is_due(fault))?;

@@ -79,6 +79,7 @@ fn empty_fault(name: &Name, comment: &str, table: &TableInfo) -> ActiveFault {
         connects_to: Vec::new(),
         endpoints: [].into(),
         has_companion: false,
+        allows_no_hits: false,
         with: Vec::new(),
         except: Vec::new(),
         macs: MacAddresses::default(),

@@ -142,6 +142,9 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
         table.fields.extend(facts.has_companion.then(|| (Field::Companion, "yes".into())));
         table.fields.extend(MatchedCgroups::of(fault, facts).to_field().map(|ids| (Field::Cgroups, ids)));
         table.fields.extend(MovedCgroups::of(fault, facts).map(|moved| (Field::Moved, moved.to_field())));
+        if fault.allows_no_hits {
+            table.fields.push((Field::AllowsNoHits, "yes".into()));
+        }
         if let Failure::Slow(shape) = fault.kind {
             table.fields.push((Field::Shape, shape.to_string()));
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result};
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{LOGIN_TIMEOUT, Node};
@@ -11,14 +11,11 @@ use crate::error::{Missing, is_of};
 use crate::fault::Name;
 use crate::linux::thread::at_once;
 use crate::ops::request::{HealRequest, ProbeRequest, RenewRequest};
-use crate::session::protocol::Request;
 use crate::session::{Capability, REPLY_TIMEOUT};
-use crate::strict;
 
 #[derive(Serialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
 pub(crate) enum Operation<'a> {
-    Counters { name: &'a Name },
     Outcome { key: &'a Name, heal: bool },
     Heal(&'a HealRequest),
     Renew(&'a RenewRequest),
@@ -50,13 +47,6 @@ pub(crate) fn call<D: DeserializeOwned>(
 
 fn exchange<D: DeserializeOwned>(node: &Node, operation: &Operation, timeout: Duration) -> Result<SessionReport<D>> {
     let mut session = node.open_public_session(LOGIN_TIMEOUT)?;
-    if strict::is_on() {
-        let reply = session.request::<IgnoredAny>(&Request::Strict {}, REPLY_TIMEOUT);
-        // The faults of an old host can still be listed, renewed and healed.
-        if matches!(operation, Operation::Probe(_)) {
-            reply?;
-        }
-    }
     let mut report: SessionReport<D> = session.call(operation, timeout)?;
     // An old host reports success while a fault that it overlooks stays active.
     if matches!(operation, Operation::Heal(_) | Operation::Status {})

@@ -49,8 +49,8 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
             names_processes: false,
             left_to_others: part.left_to_others.clone(),
         };
-        return plan_fault(&[target], &resolved, PlanOptions::default(), sockets, &resolve)
-            .map(Approved::for_controller);
+        let options = PlanOptions { allows_no_hits: part.allows_no_hits, ..PlanOptions::default() };
+        return plan_fault(&[target], &resolved, options, sockets, &resolve).map(Approved::for_controller);
     };
     let peers = request.peers.iter().map(|peer| look_up(&target.ns, peer)).collect::<Result<Vec<_>>>()?.concat();
     let share = Fault {
@@ -58,6 +58,7 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
         partition,
         proto: request.proto,
         macs: part.macs.clone(),
+        allows_no_hits: part.allows_no_hits,
         ..block_inbound(peers, request.lifetime)
     };
     let approved = plan_share(&target, share, request.overrides(), sockets)?;

@@ -19,10 +19,9 @@ use crate::id::ProcessId;
 use crate::inject::{Cause, FaultEvidence, Packets, RemoteView};
 use crate::linux::process::signals::{WAKE, signal_own_process};
 use crate::linux::thread::{lock, start};
-use crate::ops::dropped::DropReport;
 use crate::ops::request::{HealRequest, RenewRequest};
 use crate::session::protocol::{Committed, PrepareReply, Request};
-use crate::session::{Capability, Client, REPLY_TIMEOUT};
+use crate::session::{Client, REPLY_TIMEOUT};
 
 /// The lease of a fault that lasts as long as this process. It bounds how long the fault outlives a killed controller.
 pub(super) const HELD_LEASE: Duration = Duration::from_secs(10);
@@ -133,27 +132,9 @@ impl RemotePart {
 
     /// The host's evidence. With `heal`, the host heals the fault first.
     pub(super) fn evidence(&self, heal: bool) -> Result<FaultEvidence> {
-        #[derive(Deserialize)]
-        struct Counters {
-            dropped: DropReport,
-        }
-        let name = &self.plan.fault.name;
-        let mut session = lock(&self.session);
-        if session.capabilities(REPLY_TIMEOUT)?.has(Capability::Outcomes) {
-            let outcome: Outcome = session.call(&Operation::Outcome { key: name, heal }, REPLY_TIMEOUT)?;
-            return Ok(outcome.into_evidence());
-        }
-        // An older host reports only counts, which are null after an early end.
-        let has_queue = self.plan.fault.kind.needs_holder();
-        let counters = has_queue.then(|| session.call::<Counters>(&Operation::Counters { name }, REPLY_TIMEOUT).ok());
-        let packets: Option<Packets> = session.call(&Request::Count { name: name.clone(), heal }, REPLY_TIMEOUT)?;
-        let removed =
-            packets.is_none().then(|| Cause::Removed.with(format!("the rules on {} were removed", self.node.name)));
-        let dropped = counters.flatten().map(|counters| counters.dropped.causes);
-        let early_ends = removed.into_iter().collect();
-        let mut evidence = FaultEvidence { packets, early_ends, dropped, ..FaultEvidence::default() };
-        evidence.assume_witness();
-        Ok(evidence)
+        let request = Operation::Outcome { key: &self.plan.fault.name, heal };
+        let Outcome { evidence, raw_packets } = lock(&self.session).call(&request, REPLY_TIMEOUT)?;
+        Ok(FaultEvidence { packets: raw_packets, ..evidence })
     }
 
     /// Fails if the fault may still be active. `lease_ends` is for that message.
@@ -172,7 +153,7 @@ impl RemotePart {
             return Ok(evidence);
         }
         // The node may be reachable again although the session is lost.
-        let request = HealRequest { names: vec![name.to_string()], ..HealRequest::default() };
+        let request = HealRequest { names: vec![name.to_string()], ..HealRequest::default() }.for_host();
         let healed = (self.node.start_session())
             .and_then(|mut session| session.call::<IgnoredAny>(&Operation::Heal(&request), 2 * REPLY_TIMEOUT));
         let end = if was_renewed { format!("within {} s", HELD_LEASE.as_secs()) } else { format!("at {lease_ends}") };
@@ -208,18 +189,8 @@ impl RemotePart {
 struct Outcome {
     #[serde(flatten)]
     evidence: FaultEvidence,
-    /// The counts even without a witness, which another host may have. Releases up to 0.3.0 do not send them.
+    /// The counts even without a witness, which another host may have.
     raw_packets: Option<Packets>,
-}
-
-impl Outcome {
-    fn into_evidence(mut self) -> FaultEvidence {
-        match self.raw_packets {
-            Some(packets) => self.evidence.packets = Some(packets),
-            None => self.evidence.assume_witness(),
-        }
-        self.evidence
-    }
 }
 
 fn renew(session: &mut Client, name: &Name) -> Result<()> {
@@ -231,7 +202,6 @@ fn renew(session: &mut Client, name: &Name) -> Result<()> {
 }
 
 fn was_replaced(session: &mut Client, name: &Name) -> Result<bool> {
-    session.require(Capability::Outcomes, REPLY_TIMEOUT)?;
     let evidence: FaultEvidence = session.call(&Operation::Outcome { key: name, heal: false }, REPLY_TIMEOUT)?;
     Ok(evidence.has(Cause::Replaced))
 }

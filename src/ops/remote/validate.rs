@@ -46,13 +46,18 @@ impl RemotePlan {
     }
 }
 
-pub(crate) fn prepare_fault(nodes: &[Node], resolved: ResolvedRequest) -> Result<RemotePlan> {
+pub(crate) fn prepare_fault(nodes: &[Node], resolved: ResolvedRequest, allows_no_hits: bool) -> Result<RemotePlan> {
     let lease = lease_for(resolved.request.lifetime)?;
     let nodes = nodes.to_vec();
-    RemotePlan::new(lease, move || fault_parts(&nodes, &resolved, lease))
+    RemotePlan::new(lease, move || fault_parts(&nodes, &resolved, lease, allows_no_hits))
 }
 
-fn fault_parts(nodes: &[Node], resolved: &ResolvedRequest, lease: Duration) -> Result<Vec<RemotePart>> {
+fn fault_parts(
+    nodes: &[Node],
+    resolved: &ResolvedRequest,
+    lease: Duration,
+    allows_no_hits: bool,
+) -> Result<Vec<RemotePart>> {
     let request = &resolved.request;
     let mut hosts = Host::connect_all(nodes)?;
     let mut namespaces = HashSet::new();
@@ -67,7 +72,7 @@ fn fault_parts(nodes: &[Node], resolved: &ResolvedRequest, lease: Duration) -> R
         allow_host_network: request.allow_host_network,
         separate,
         left_to_others,
-        ignores_health_checks: true,
+        allows_no_hits,
         machines: resolved.machines.clone(),
         macs: MacAddresses::default(),
     };
@@ -89,12 +94,13 @@ pub(crate) fn prepare_partition(
     nodes: &[Node],
     request: &PartitionRequest,
     partition: &Partition,
+    allows_no_hits: bool,
 ) -> Result<RemotePlan> {
     let lease = lease_for(request.lifetime)?;
     let nodes = nodes.to_vec();
     let request = request.clone();
     let partition = partition.clone();
-    RemotePlan::new(lease, move || partition_parts(&nodes, &request, &partition, lease))
+    RemotePlan::new(lease, move || partition_parts(&nodes, &request, &partition, lease, allows_no_hits))
 }
 
 fn partition_parts(
@@ -102,6 +108,7 @@ fn partition_parts(
     request: &PartitionRequest,
     partition: &Partition,
     lease: Duration,
+    allows_no_hits: bool,
 ) -> Result<Vec<RemotePart>> {
     let overrides = request.overrides;
     let cuts = partition.cuts();
@@ -148,7 +155,7 @@ fn partition_parts(
                     allow_host_network: overrides.allow_host_network,
                     separate,
                     left_to_others: LeftToOtherTargets::default(),
-                    ignores_health_checks: true,
+                    allows_no_hits,
                     machines: BTreeSet::new(),
                     macs: share.macs,
                 },

@@ -38,7 +38,7 @@ pub(crate) fn prepare_fault(
     resolved.request = substitute_nodes(cluster, resolved.request, remote_nodes)?;
 
     let plans = match targets {
-        Targets::Remote(nodes) => Plans::Remote(remote::prepare_fault(&nodes, resolved)?),
+        Targets::Remote(nodes) => Plans::Remote(remote::prepare_fault(&nodes, resolved, options.allows_no_hits)?),
         Targets::Local(targets) => {
             // A flap runs on its own thread, and two threads cannot share a netlink socket.
             let sockets = if options.flap.is_some() { &mut Sockets::default() } else { sockets };

@@ -21,7 +21,7 @@ use super::targets::{TargetSelector, Targets};
 use crate::cluster::{Aliases, Cluster, suggest_container};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, PartitionRequest, Sides};
-use crate::inject::{PlanOptions, Sockets};
+use crate::inject::Sockets;
 
 impl Injection {
     /// Whether rules may be written on another host.
@@ -89,8 +89,7 @@ impl Injection {
             request.lifetime = options.lifetime_on_remote_nodes(request.lifetime);
         }
 
-        let plan_options = PlanOptions { dry_run: options.dry_run, flap: self.flap, hit_check: options.hit_check };
-        match prepare_fault(cluster, targets, &request, plan_options, sockets) {
+        match prepare_fault(cluster, targets, &request, options.for_plan(self.flap), sockets) {
             // The suggestion is a command line.
             Err(error) if !options.is_step => Err(suggest_container(error, &request)),
             prepared => prepared,

@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use crate::cluster::{Cluster, Evidence, HEALTH_TIMEOUT, Node, Presence, Question, ResolvedNode, check_health};
 use crate::error::Usage;
 use crate::fault::{FlapSchedule, Note, Partition, PartitionExtent, PartitionRequest, Sides, Split};
-use crate::inject::{FaultContext, NetnsTarget, PlanOptions, Sockets, plan_partition, read, unblocked_ports_note};
+use crate::inject::{FaultContext, NetnsTarget, Sockets, plan_partition, read, unblocked_ports_note};
 use crate::linux::netlink::nft::Nft;
 use crate::ops::nodes::context_of;
 use crate::ops::prepared::{Plans, Prepared};
@@ -70,15 +70,15 @@ pub(in crate::ops) fn prepare_partition(
         notes.extend(unblocked_ports_note(local.iter().filter_map(ResolvedNode::target))?);
         let request =
             PartitionRequest { lifetime: options.lifetime_on_remote_nodes(request.lifetime), ..request.clone() };
-        Plans::Remote(remote::prepare_partition(&present.cloned().collect::<Vec<_>>(), &request, &partition)?)
+        let nodes: Vec<_> = present.cloned().collect();
+        Plans::Remote(remote::prepare_partition(&nodes, &request, &partition, options.allows_no_hits)?)
     } else {
         local.retain(|node| names.contains(&node.node.name));
         let facts: Vec<_> = local.iter().map(|node| node.facts.clone()).collect();
         let targets: Vec<_> = local.iter().map(ResolvedNode::target).collect();
         // A flap runs on its own thread, and two threads cannot share a netlink socket.
         let sockets = if flap.is_some() { &mut Sockets::default() } else { sockets };
-        let options = PlanOptions { dry_run: options.dry_run, flap, hit_check: options.hit_check };
-        Plans::Local(plan_partition(request, &partition, &facts, &targets, options, sockets)?)
+        Plans::Local(plan_partition(request, &partition, &facts, &targets, options.for_plan(flap), sockets)?)
     };
     let context = FaultContext { partition: Some(partition), left_out, notes, ..context_of(cluster) };
     Ok(Prepared { plans, flap, replaces: request.overrides.replace, context })

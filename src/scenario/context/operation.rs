@@ -54,7 +54,14 @@ impl ScenarioContext {
         let local_only = matches!(injection.then(), Some(Then::Run(_))).then_some("--then");
         let remote_lease = lasts.map(|lasts| lasts + LEASE_MARGIN);
         let hit_check = HitCheck::required_if(self.scenario.require_hits);
-        let options = PrepareOptions { dry_run, is_step: true, hit_check, local_only, remote_lease };
+        let options = PrepareOptions {
+            dry_run,
+            is_step: true,
+            hit_check,
+            allows_no_hits: !self.scenario.require_hits,
+            local_only,
+            remote_lease,
+        };
         self.executor.prepare(&ops::Injection { subject, flap }, options, sockets)
     }
 

@@ -43,6 +43,7 @@ fn rules(segment: &Segment, lifetime: Lifetime) -> Ruleset {
         since: "2026-11-30T00:00:00Z".into(),
         scope: None,
         hit_check: HitCheck::Recorded,
+        allows_no_hits: false,
         members: Vec::new(),
         macs: playdead::fault::MacAddresses::default(),
         partition: None,

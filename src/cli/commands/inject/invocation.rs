@@ -23,7 +23,6 @@ use crate::ops::{Credentials, Executor, Injection, PrepareOptions, Prepared, Sub
 use crate::render::fault::HeldUntil;
 use crate::render::{self, flap};
 use crate::session::sudo;
-use crate::strict;
 
 pub(super) struct Invocation<'a> {
     pub(super) executor: Executor,
@@ -82,7 +81,7 @@ impl<'a> Invocation<'a> {
 
         let (mut fault, mut signals) = self.inject(HeldUntil::ProcessExits)?;
         if !self.is_held() {
-            return Ok(check_commits(&fault.handle.injected()));
+            return Ok(check_commits(&fault.handle.injected(), self.args));
         }
 
         fault.wait(&mut signals);
@@ -93,29 +92,29 @@ impl<'a> Invocation<'a> {
         }
         // Without a command, healing is the usual end.
         evidence.early_ends.retain(|end| end.cause != Cause::Interrupted);
-        if strict::is_on() && evidence.verdict().fails(true) {
-            if evidence.verdict() == Verdict::Untested {
-                out::warnings(&evidence.explain(&fault.name));
-            }
-            return Ok(3.into());
+        if !evidence.verdict().fails(self.args.requires_hits()) {
+            return Ok(ExitCode::SUCCESS);
         }
-        // There is no test to fail, so only playdead's own failure counts.
-        Ok(if evidence.has(Cause::Lapsed) { 3.into() } else { ExitCode::SUCCESS })
+        if evidence.verdict() == Verdict::Untested {
+            out::warnings(&evidence.explain(&fault.name));
+        }
+        Ok(3.into())
     }
 
     fn plan(&self) -> Result<Prepared> {
         let options = PrepareOptions {
             dry_run: self.args.dry_run,
             hit_check: self.hit_check(),
+            allows_no_hits: !self.args.requires_hits(),
             local_only: self.local_only,
             ..PrepareOptions::default()
         };
         self.executor.prepare(&self.injection, options, &mut Sockets::default())
     }
 
-    /// COMMAND gets the same verdict with and without `--require-hits`. The commit cannot wait for ACKs with `--at`.
+    /// COMMAND gets the same verdict with and without `--no-require-hits`. The commit cannot wait for ACKs with `--at`.
     fn hit_check(&self) -> HitCheck {
-        let can_fail = self.command.is_some() || (self.is_held() && strict::is_on());
+        let can_fail = self.command.is_some() || (self.is_held() && self.args.requires_hits());
         if can_fail && self.args.at.is_none() {
             HitCheck::Required
         } else if self.is_held() {
@@ -226,15 +225,20 @@ impl<'a> Invocation<'a> {
 }
 
 /// A host that the fault has cut off cannot confirm its commit, and so may not have the rules.
-fn check_commits(injected: &Injected) -> ExitCode {
-    let unconfirmed = injected.hosts.iter().find(|host| host.committed_ms.is_none());
-    match unconfirmed {
-        Some(host) if strict::is_on() => {
-            out::error(&format!("{} did not confirm the fault, which --strict requires", host.node));
-            3.into()
-        }
-        _ => ExitCode::SUCCESS,
+fn check_commits(injected: &Injected, args: &CommitArgs) -> ExitCode {
+    let Some(host) = injected.hosts.iter().find(|host| host.committed_ms.is_none()) else { return ExitCode::SUCCESS };
+    if args.strict {
+        out::error(&format!("{} did not confirm the fault, which --strict requires", host.node));
+    } else if args.allow_lockout {
+        return ExitCode::SUCCESS;
+    } else {
+        out::error(&format!(
+            "{} did not confirm the fault, which cuts the login to it; spare that connection with --except, or accept \
+             this with --allow-lockout",
+            host.node
+        ));
     }
+    3.into()
 }
 
 fn choose_executor(cluster: &Arc<Cluster>, injection: &Injection, args: &CommitArgs) -> Result<Executor> {

@@ -154,7 +154,7 @@ impl Invocation<'_> {
 
     /// The command's own failure takes precedence.
     fn exit_code(&self, code: u8, evidence: &FaultEvidence) -> ExitCode {
-        if code == 0 && evidence.verdict().fails(self.args.run.require_hits) { 3 } else { code }.into()
+        if code == 0 && evidence.verdict().fails(self.args.requires_hits()) { 3 } else { code }.into()
     }
 
     fn report_no_injection(&self, code: u8, is_interrupted: bool) -> ExitCode {

@@ -47,7 +47,7 @@ struct Detector {
 
 /// Where the findings of a detector appear.
 enum Serves {
-    /// No holder runs the detector, so only a strict heal fails on its findings.
+    /// No holder runs the detector, so only `heal` fails on its findings.
     StatusOnly,
     VerdictOnly(Stage),
     Both(Stage),

@@ -16,7 +16,6 @@ use crate::fault::{HitCheck, Kind};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::{FaultPlan, FaultPlans};
 use crate::linux::netlink::sockets::Socket;
-use crate::strict;
 
 /// The sockets of one namespace before its rules are committed. See [`AtStart`](super::judge::AtStart) for the fields.
 #[derive(Default)]
@@ -37,7 +36,7 @@ impl BeforeCommit {
         let mut wait = Duration::ZERO;
         for (plan, _) in plans {
             let mut reading = Self::default();
-            let waits_for_acks = plan.fault.hit_check == HitCheck::Required || strict::is_on();
+            let waits_for_acks = plan.fault.needs_exact_hits();
             if waits_for_acks || can_reset(plan) {
                 let sockets = reading.update(plan);
                 if waits_for_acks {

@@ -57,20 +57,11 @@ impl UnreadCloses {
         }
     }
 
-    /// Removes and returns playdead's callers, whether they have noticed or not.
-    pub(in crate::inject::evidence) fn take_callers(&mut self) -> Vec<Witness> {
-        self.take(|unnoticed| unnoticed.client.process.is_caller)
-    }
-
     /// Removes and returns the programs that have noticed since the heal.
     pub(in crate::inject::evidence) fn take_noticed(&mut self) -> Vec<Witness> {
-        self.take(|unnoticed| has_used_any(&unnoticed.client) || unnoticed.has_reconnected())
-    }
-
-    fn take(&mut self, is_selected: impl Fn(&UnnoticedClose) -> bool) -> Vec<Witness> {
         let mut witnesses = Vec::new();
         for (pid, unnoticed) in std::mem::take(&mut self.0) {
-            if is_selected(&unnoticed) {
+            if has_used_any(&unnoticed.client) || unnoticed.has_reconnected() {
                 witnesses.push(unnoticed.client.process.witness());
             } else {
                 self.0.insert(pid, unnoticed);

@@ -1,6 +1,6 @@
 //! Finds the witnesses of a fault whose start this process has not seen. The present sockets stand in for that start.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
 
 use anyhow::Result;
@@ -18,16 +18,15 @@ use crate::inject::read::facts;
 use crate::inject::read::survey::{Surveyed, elements};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::snapshot::Snapshot;
-use crate::nft::Recorded;
 use crate::nft::encode::{family, parse_set, request_sets};
-use crate::strict;
+use crate::nft::{Family, Recorded};
 
-/// Stores the leftovers of earlier faults in the tables of a strict fault that may outlive this process. Their sockets
+/// Stores the leftovers of earlier faults in the tables of a fault that may outlive this process. Their sockets
 /// may be gone by the heal, which would then take their retransmissions for requests.
 pub(in crate::inject) fn mark_leftovers(plans: &mut FaultPlans) -> Result<()> {
     let mut orphans = None;
     for (plan, _) in plans {
-        if !strict::is_on() || !plan.has_rules() || plan.fault.lifetime == Lifetime::Held {
+        if plan.fault.allows_no_hits || !plan.has_rules() || plan.fault.lifetime == Lifetime::Held {
             continue;
         }
         let surroundings = Surroundings::of(plan);
@@ -49,16 +48,35 @@ pub(in crate::inject) fn mark_leftovers(plans: &mut FaultPlans) -> Result<()> {
     Ok(())
 }
 
-/// Adds what the fault's tables have recorded, without the times.
-pub(in crate::inject) fn add_listed_tables(recording: &mut Recording, fault: &ActiveFault, nft: &Nft) -> Result<()> {
-    let table = fault.name.table();
-    for set in nft.list(&request_sets(), parse_set)?.iter().filter(|set| set.table == table) {
-        let (Some(event), Some(family)) = (Recorded::of_name(&set.name), family(set.family)) else { continue };
-        for element in elements(nft, family, &table, &set.name)? {
-            add_element(recording, event, &element.key, Instant::now());
+/// The sets in which the faults of one namespace record flows, by the name of their tables.
+pub(in crate::inject) struct RecordedSets(HashMap<String, Vec<RecordedSet>>);
+
+struct RecordedSet {
+    family: Family,
+    name: String,
+    event: Recorded,
+}
+
+impl RecordedSets {
+    pub(in crate::inject) fn list(nft: &Nft) -> Result<Self> {
+        let mut tables = HashMap::<_, Vec<_>>::new();
+        for set in nft.list(&request_sets(), parse_set)? {
+            let (Some(event), Some(family)) = (Recorded::of_name(&set.name), family(set.family)) else { continue };
+            tables.entry(set.table).or_default().push(RecordedSet { family, name: set.name, event });
         }
+        Ok(Self(tables))
     }
-    Ok(())
+
+    /// Adds what the fault's tables have recorded, without the times.
+    pub(in crate::inject) fn add_to(&self, recording: &mut Recording, fault: &ActiveFault, nft: &Nft) -> Result<()> {
+        let table = fault.name.table();
+        for set in self.0.get(&table).into_iter().flatten() {
+            for element in elements(nft, set.family, &table, &set.name)? {
+                add_element(recording, set.event, &element.key, Instant::now());
+            }
+        }
+        Ok(())
+    }
 }
 
 pub(in crate::inject) fn judge_listed(
@@ -66,6 +84,9 @@ pub(in crate::inject) fn judge_listed(
     fault: &Fault,
     recording: &Recording,
 ) -> Result<BTreeSet<Witness>> {
+    if recording.is_empty() {
+        return Ok(BTreeSet::new());
+    }
     let ns = &namespace.place.ns;
     let target = Snapshot::of(ns);
     let facts = facts_of_listed(&target, fault, &facts::read(&target, Some(&namespace.nft))?)?;

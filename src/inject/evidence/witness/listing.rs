@@ -5,13 +5,11 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 
 use super::judge::{AtStart, SocketTable};
-use crate::fault::HitCheck;
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
 use crate::linux::netlink::conntrack;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::{Snapshot, WantedPeer};
-use crate::strict;
 
 /// The sockets of the target and its linked peers.
 pub(super) fn sockets(surroundings: &Surroundings) -> Result<SocketTable> {
@@ -48,7 +46,7 @@ pub(super) fn add_clients<'a>(
         searched.push(snapshot);
     }
 
-    if fault.hit_check == HitCheck::Required || strict::is_on() {
+    if fault.needs_exact_hits() {
         let missing = table.missing_clients(fault).into_iter();
         let wanted = missing.map(|(host, ends)| WantedPeer::new(host.into(), ends)).collect();
         for located in target.locate(wanted)? {

@@ -33,7 +33,7 @@ pub(in crate::inject) use self::before::BeforeCommit;
 pub(crate) use self::ended_clients::UnreadCloses;
 use self::judge::Observations;
 pub(in crate::inject) use self::judge::{Activity, Recording};
-pub(in crate::inject) use self::listed::{add_listed_tables, judge_listed, mark_leftovers};
+pub(in crate::inject) use self::listed::{RecordedSets, judge_listed, mark_leftovers};
 pub(crate) use self::name::Witness;
 use self::read::ActiveSearch;
 use crate::inject::evidence::surroundings::Surroundings;

@@ -56,6 +56,8 @@
         at: "{{ instant }}"
         # The fault expires even if it blocks Ansible's connection.
         allow_lockout: true
+        # The hits may be on the other sides, which the heal of one host cannot see.
+        require_hits: false
       check_mode: true
       when: unheard | length > 0
 
@@ -70,6 +72,7 @@
       playdead:
         state: healed
         name: "{{ fault }}"
+        require_hits: false
       when: failed | length > 0 and cut.fault is defined
       ignore_errors: true
       ignore_unreachable: true

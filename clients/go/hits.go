@@ -8,10 +8,12 @@ import (
 
 const requireHitsField = "require-hits"
 
-// RequireHits fails the test if no program has hit the fault by its end, or if it ended early. Without it,
-// the test only logs a warning. Outside tests, it makes Fault.Heal or Session.Close return the error.
-// With PLAYDEAD_STRICT=1 in the environment, every fault has this option.
+// RequireHits is the default: the test fails if no program has hit the fault by its end, or if it ended early. Outside
+// tests, Fault.Heal or Session.Close returns the error.
 func RequireHits() Option { return Field(requireHitsField, true) }
+
+// NoRequireHits only logs a warning for such a fault. PLAYDEAD_STRICT=1 in the environment overrides it.
+func NoRequireHits() Option { return Field(requireHitsField, false) }
 
 // outcome is the session's verdict on a fault. See docs/look-up/session.md.
 type outcome struct {

@@ -50,7 +50,10 @@ func send(t testing.TB, packets int) {
 
 func TestFaultWithoutHitsWarnsOrFails(t *testing.T) {
 	name, required := playdead.Name("db"), playdead.RequireHits()
-	expectReport(t, "log: warning: db matched no packet", func(t testing.TB) { playdead.DeadHost(t, discard, name) })
+	expectReport(t, "log: warning: db matched no packet", func(t testing.TB) {
+		playdead.DeadHost(t, discard, name, playdead.NoRequireHits())
+	})
+	expectReport(t, "error: db matched no packet", func(t testing.TB) { playdead.DeadHost(t, discard, name) })
 	expectReport(t, "error: db matched no packet", func(t testing.TB) { playdead.DeadHost(t, discard, name, required) })
 	expectReport(t, "error: db matched no packet", func(t testing.TB) {
 		playdead.DeadHost(t, discard, name, required).Heal()
@@ -62,7 +65,7 @@ func TestFaultWithoutHitsWarnsOrFails(t *testing.T) {
 	})
 	expectReport(t, "error: db was removed by another process", func(t testing.TB) {
 		playdead.DeadHost(t, discard, name, required, playdead.For(time.Hour))
-		run(t, "playdead", "heal", "db")
+		run(t, "playdead", "heal", "db", "--no-require-hits")
 	})
 	fault, err := playdead.Shared(t).Inject("dead-host", []string{discard}, name, required)
 	if err != nil {
@@ -91,7 +94,7 @@ func TestReplacedFaultKeepsItsHits(t *testing.T) {
 
 func TestExpiredFaultSurvivesTheNextInjection(t *testing.T) {
 	// Its count is known, although the second injection deletes its table.
-	expectReport(t, "log: warning: old matched no packet", func(t testing.TB) {
+	expectReport(t, "error: old matched no packet", func(t testing.TB) {
 		playdead.DeadHost(t, "127.0.0.10", playdead.Name("old"), playdead.For(time.Millisecond))
 		eventually(t, "the fault expires", func() bool {
 			return strings.Contains(run(t, "playdead", "status", "--json"), `"left_ms":0`)

@@ -30,7 +30,7 @@ func hit(t testing.TB, client string, fault *playdead.TestFault) {
 // expectEarlyEnd runs a test whose fault "db" ends early, which must fail it only with RequireHits. In the reason,
 // SERVER stands for the server's namespace.
 func expectEarlyEnd(t *testing.T, reason string, test func(t testing.TB, client, server string, options ...playdead.Option)) {
-	optional := playdead.Field("require-hits", false)
+	optional := playdead.NoRequireHits()
 	for prefix, option := range map[string]playdead.Option{"error": playdead.RequireHits(), "log: warning": optional} {
 		t.Run(prefix, func(t *testing.T) {
 			client, server := hosts(t)
@@ -49,7 +49,7 @@ func TestPartitionWithAHealedShare(t *testing.T) {
 		partition := playdead.Partition(t, [][]string{{client}, {server}}, append(options, playdead.For(time.Hour))...)
 		hit(t, client, partition)
 		// The share of the server keeps the hits.
-		run(t, "playdead", "heal", "db", "--netns", client)
+		run(t, "playdead", "heal", "db", "--no-require-hits", "--netns", client)
 		if _, err := partition.Fault.Hits(); err == nil {
 			t.Fatal("Hits returned an incomplete count")
 		}

@@ -66,7 +66,7 @@ func (p *process) stop() error {
 	return p.exitErr
 }
 
-// isUntested reports whether a strict session has stopped while it held a fault without hits.
+// isUntested reports whether the session has stopped while it held a fault without hits.
 func (p *process) isUntested() bool {
 	return p.command.ProcessState.ExitCode() == 3
 }

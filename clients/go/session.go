@@ -24,7 +24,7 @@ type Session struct {
 	// faultsLock guards lastKey, users, faults and the state of each fault. Take it before lock.
 	faultsLock sync.Mutex
 	lastKey    int
-	// users counts the calls of Shared whose tests are still running, if the session is strict.
+	// users counts the calls of Shared whose tests are still running.
 	users int
 	// faults holds those without a final outcome, oldest first.
 	faults []*Fault
@@ -135,10 +135,9 @@ func (s *Session) inject(fields map[string]any, options []Option) (*Fault, error
 	s.lastKey++
 	key := fmt.Sprint("go-", s.lastKey)
 	fault := &Fault{session: s, key: key, target: targetOf(fields)}
-	fault.requiresHits = fields[requireHitsField] == true
+	fault.requiresHits = fields[requireHitsField] != false
 	fault.hasLease = fields["for"] != nil
 	delete(fields, requireHitsField)
-	// The session then does not wait for a pending ACK.
 	if !fault.requiresHits && s.hasCapability(laterCapability) {
 		fields[requireHitsField] = false
 	}
@@ -212,10 +211,10 @@ func (f *Fault) Renew(limit time.Duration) error {
 	return f.session.Request(map[string]any{"do": "renew", "name": f.Name, "for": limit.String()}, nil, f.target...)
 }
 
-// Heal removes the fault. It does nothing if the fault is already gone. It returns an error if playdead failed to keep
-// the fault active. See also RequireHits.
+// Heal removes the fault. It does nothing if the fault is already gone. It returns an error if the fault had no hits
+// or ended early. With NoRequireHits, it does so only if playdead failed to keep the fault active.
 //
-// In a strict session, a connection that the fault has closed counts only if the program reads it before Heal.
+// A connection that the fault has closed counts only if the program reads it before Heal.
 func (f *Fault) Heal() error {
 	f.session.faultsLock.Lock()
 	defer f.session.faultsLock.Unlock()

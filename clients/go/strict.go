@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"testing"
 )
 
 // isStrict reports whether the environment or the session's arguments turn the strict switch on.
@@ -34,28 +33,4 @@ func sendStrict(s *Session) (*Session, error) {
 		return nil, err
 	}
 	return s, nil
-}
-
-// judgeAfterTests gives the verdicts that Close would give, because the shared session is never closed. A fault from
-// Session.Inject may belong to any running test, so the last of them reports it. Active faults stay active.
-func (s *Session) judgeAfterTests(t testing.TB) {
-	s.faultsLock.Lock()
-	defer s.faultsLock.Unlock()
-	s.users++
-	t.Cleanup(func() {
-		s.faultsLock.Lock()
-		defer s.faultsLock.Unlock()
-		s.users--
-		if s.users > 0 {
-			return
-		}
-		for _, fault := range s.faults {
-			result, err := fault.read()
-			if err == nil {
-				err = result.problem()
-			}
-			verdict{failure: err}.report(t)
-		}
-		s.faults = nil
-	})
 }

@@ -17,6 +17,8 @@ import (
 type strictCase struct {
 	*testing.T
 	isSound bool
+	// hits is NoRequireHits, or an option that does nothing.
+	hits playdead.Option
 }
 
 func (c strictCase) work() {
@@ -37,7 +39,7 @@ func (c strictCase) connect() *playdead.Session {
 }
 
 func (c strictCase) inject(session *playdead.Session, peer string) *playdead.Fault {
-	fault, err := session.Inject("dead-process", []string{peer})
+	fault, err := session.Inject("dead-process", []string{peer}, c.hits)
 	c.must(err)
 	return fault
 }
@@ -62,33 +64,33 @@ func (c strictCase) idleConnection() (string, func()) {
 
 var strictEndings = map[string]func(c strictCase){
 	"cleanup": func(c strictCase) {
-		playdead.DeadHost(c, discard, playdead.Field("require-hits", false))
+		playdead.DeadHost(c, discard, c.hits)
 		c.work()
 	},
 	"Heal": func(c strictCase) {
-		defer playdead.DeadHost(c, discard, playdead.Using(c.connect())).Heal()
+		defer playdead.DeadHost(c, discard, playdead.Using(c.connect()), c.hits).Heal()
 		c.work()
 	},
 	"replacement": func(c strictCase) {
-		playdead.DeadHost(c, discard)
+		playdead.DeadHost(c, discard, c.hits)
 		c.work()
 		playdead.DeadProcess(c, discard, playdead.Field("replace", true))
 		send(c, 1)
 	},
 	"flap": func(c strictCase) {
-		playdead.DeadHost(c, discard, playdead.Flap(time.Second, time.Minute))
+		playdead.DeadHost(c, discard, playdead.Flap(time.Second, time.Minute), c.hits)
 		c.work()
 	},
 	"partition": func(c strictCase) {
 		client, server := hosts(c.T)
-		fault := playdead.Partition(c, [][]string{{client}, {server}})
+		fault := playdead.Partition(c, [][]string{{client}, {server}}, c.hits)
 		if c.isSound {
 			hit(c, client, fault)
 		}
 	},
 	"read after Heal": func(c strictCase) {
 		peer, read := c.idleConnection()
-		playdead.DeadProcess(c, peer).Heal()
+		playdead.DeadProcess(c, peer, c.hits).Heal()
 		read()
 	},
 	"plain Heal": func(c strictCase) {
@@ -124,24 +126,35 @@ var strictEndings = map[string]func(c strictCase){
 		c.must(fault.Heal())
 	},
 	"raw request": func(c strictCase) {
-		c.must(c.connect().Request(map[string]any{"do": "inject", "kind": "dead-host", "peers": []string{discard}}, nil))
+		c.must(c.connect().Request(map[string]any{"do": "inject", "kind": "dead-host", "peers": []string{discard}}, nil, c.hits))
 		c.work()
 	},
 }
 
 // Each case has its own process, because the shared session reads the variable once.
-func TestStrictFailsOnlyAnEmptyTest(t *testing.T) {
+func TestOnlyAnEmptyTestFailsUnlessItOptsOut(t *testing.T) {
 	if ending := strictEndings[os.Getenv("ENDING")]; ending != nil {
-		ending(strictCase{t, os.Getenv("IS_SOUND") == "true"})
+		hits := func(map[string]any) {}
+		if os.Getenv("OPTS_OUT") == "true" {
+			hits = playdead.NoRequireHits()
+		}
+		ending(strictCase{t, os.Getenv("IS_SOUND") == "true", hits})
 		return
 	}
 	for name := range strictEndings {
 		for _, row := range []struct {
-			value          string
-			isSound, fails bool
-		}{{"0", false, false}, {"", true, false}, {"1", false, true}, {"Yes", true, false}} {
+			value                   string
+			optsOut, isSound, fails bool
+		}{
+			{"", false, false, true},
+			{"", false, true, false},
+			{"0", true, false, false},
+			{"1", true, false, true},
+			{"Yes", true, true, false},
+		} {
 			test := exec.Command(os.Args[0], "-test.run", t.Name())
-			test.Env = append(os.Environ(), "ENDING="+name, "PLAYDEAD_STRICT="+row.value, fmt.Sprint("IS_SOUND=", row.isSound))
+			test.Env = append(os.Environ(), "ENDING="+name, "PLAYDEAD_STRICT="+row.value, fmt.Sprint("IS_SOUND=", row.isSound),
+				fmt.Sprint("OPTS_OUT=", row.optsOut))
 			output, err := test.CombinedOutput()
 			if (err != nil) != row.fails || strings.Contains(string(output), "matched no packets") != row.fails {
 				t.Errorf("%s, %+v: %v: %s", name, row, err, output)
@@ -157,7 +170,7 @@ func TestStrictCommand(t *testing.T) {
 	for packets, report := range []string{"error: db matched no packets", ""} {
 		expectReport(t, report, func(t testing.TB) {
 			session := playdead.Connect(t, "playdead", "session", "--strict")
-			playdead.DeadHost(t, discard, playdead.Using(session), playdead.Name("db"))
+			playdead.DeadHost(t, discard, playdead.Using(session), playdead.Name("db"), playdead.NoRequireHits())
 			send(t, packets)
 		})
 	}

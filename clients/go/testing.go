@@ -157,8 +157,8 @@ func (f *TestFault) Renew(limit time.Duration) {
 	check(f.t, f.Fault.Renew(limit))
 }
 
-// Heal removes the fault without waiting for test cleanup. If it had no hits or ended early, Heal logs a
-// warning, or with RequireHits fails the test. The test always fails if playdead failed to keep the fault active.
+// Heal removes the fault without waiting for test cleanup. If it had no hits or ended early, Heal fails the
+// test, or with NoRequireHits logs a warning. The test always fails if playdead failed to keep the fault active.
 //
 // If the fault has only closed connections that the test has not read yet, it is judged when the test ends. A skipped
 // test never fails.
@@ -207,9 +207,7 @@ func Shared(t testing.TB) *Session {
 	t.Helper()
 	start.Do(func() { shared, startErr = Start() })
 	check(t, startErr)
-	if shared.isStrict {
-		shared.judgeAfterTests(t)
-	}
+	shared.judgeAfterTests(t)
 	return shared
 }
 

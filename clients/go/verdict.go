@@ -85,6 +85,33 @@ func (s *Session) endFaults() error {
 	return errors.New(strings.Join(failures, "; "))
 }
 
+// judgeAfterTests gives the verdicts that Close would give, because the shared session is never closed. A fault from
+// Session.Inject may belong to any running test, so the last of them reports it. Active faults stay active.
+func (s *Session) judgeAfterTests(t testing.TB) {
+	s.faultsLock.Lock()
+	defer s.faultsLock.Unlock()
+	s.users++
+	t.Cleanup(func() {
+		s.faultsLock.Lock()
+		defer s.faultsLock.Unlock()
+		s.users--
+		if s.users > 0 {
+			return
+		}
+		for _, fault := range s.faults {
+			if !fault.requiresHits && !s.isStrict {
+				continue
+			}
+			result, err := fault.read()
+			if err == nil {
+				err = result.problem()
+			}
+			verdict{failure: err}.report(t)
+		}
+		s.faults = nil
+	})
+}
+
 func (f *Fault) endWithSession() error {
 	if f.belongsToTest {
 		// The test's cleanup reports the verdict, or else that the session has ended.

@@ -94,7 +94,7 @@ func TestCloseJudgesALeasedFaultAndLeavesItActive(t *testing.T) {
 	if err := session.Close(); err == nil || !strings.Contains(err.Error(), "db matched no packets") {
 		t.Error(err)
 	}
-	if output := run(t, "playdead", "heal", "db"); !strings.Contains(output, "healed db") {
+	if output := run(t, "playdead", "heal", "db", "--no-require-hits"); !strings.Contains(output, "healed db") {
 		t.Error(output)
 	}
 }

@@ -16,6 +16,7 @@ options:
     description:
       - C(active) injects the fault. An identical active fault is restarted without a gap and reported as unchanged.
       - C(healed) removes the fault called C(name), or else the faults of C(kind), or else all faults of the host.
+        The task then fails if a fault had no hits, or if the fault called C(name) has expired or does not exist.
     choices: [active, healed]
     default: active
   kind:
@@ -78,11 +79,15 @@ options:
     description: Allow a fault that blocks Ansible's own connection.
     type: bool
     default: false
+  require_hits:
+    description:
+      - Set it to false with C(state=healed) to only clean up, or with C(state=active) for a fault that needs no hits.
+      - By default, a heal requires hits unless the fault was injected with false.
+    type: bool
   strict:
     description:
-      - With C(state=healed), heal and then fail if a fault had no hits, had expired, was damaged or does not exist.
-      - Set it on the task that injects the fault too. C(PLAYDEAD_STRICT=1) in C(environment) also turns it on.
-      - Needs playdead 0.6 or later.
+      - Overrides C(require_hits=false). With C(state=healed), also fail if there is no fault to heal.
+      - C(PLAYDEAD_STRICT=1) in C(environment) also turns it on.
     type: bool
     default: false
 """
@@ -162,6 +167,12 @@ def is_strict(module: AnsibleModule) -> bool:
     return module.params["strict"] or value.lower() not in ("", "0", "false", "no", "off")
 
 
+def hit_options(require_hits: "bool | None") -> "list[str]":
+    if require_hits is None:
+        return []
+    return ["--require-hits" if require_hits else "--no-require-hits"]
+
+
 def typed(option, value):
     """An option as it is typed on the command line, if it has a value."""
     option = "--" + option.replace("_", "-")
@@ -211,6 +222,7 @@ def main():
             state={"choices": ["active", "healed"], "default": "active"},
             kind={"choices": KINDS},
             peers={"type": "raw"},
+            require_hits={"type": "bool"},
             strict=FLAG,
         ),
         required_if=[("state", "active", ("kind", "peers"))],
@@ -233,9 +245,7 @@ def main():
         lines = said.splitlines()
         if code == EXIT_NOT_PERMITTED and os.geteuid() != 0:
             module.fail_json(msg=become_hint(program), rc=code, stderr=said)
-        if code and "unexpected argument '--strict'" in said:
-            module.fail_json(msg=f"{program} is too old for strict; install playdead 0.6 or later", rc=code)
-        if code == EXIT_UNTESTED and strict:
+        if code == EXIT_UNTESTED:
             problems = json.loads(document or "{}").get("problems", [])
             module.fail_json(msg="; ".join(problems + lines), rc=code, **result_if_untested)
         if code == EXIT_USAGE and "invalid PLAYDEAD_STRICT" in said and document:
@@ -252,20 +262,27 @@ def main():
     active = {fault["name"]: fault["kind"] for fault in faults if fault["active"]}
     if given["state"] == "healed":
         check_heal_options(module)
-        # A strict heal must also judge the faults that have expired.
-        candidates = {fault["name"]: fault["kind"] for fault in faults} if strict else active
+        # A verdict also covers the faults that have expired.
+        has_verdict = strict or given["require_hits"] is not False
+        candidates = {fault["name"]: fault["kind"] for fault in faults} if has_verdict else active
         if given["name"] is None:
             healed = [name for name, kind in candidates.items() if given["kind"] in (None, kind)]
         else:
             healed = [name for name in candidates if name == given["name"]]
+        needs_fault = strict or (has_verdict and given["name"] is not None)
         if healed and not module.check_mode:
-            playdead("heal", *(healed + HERE + typed("at", given["at"])), changed=True, healed=healed)
-        elif strict and not module.check_mode:
+            # playdead expects a named fault to be active still.
+            names = healed if given["name"] or given["kind"] else []
+            options = HERE + typed("at", given["at"]) + hit_options(given["require_hits"])
+            playdead("heal", *(names + options), changed=True, healed=healed)
+        elif needs_fault and not module.check_mode:
             wanted = f"fault named {given['name']}" if given["name"] else f"{given['kind'] or 'active'} fault"
-            module.fail_json(msg=f"there is no {wanted} to heal, so nothing was tested", rc=EXIT_UNTESTED, healed=[])
+            cure = "" if strict else "; in a cleanup task, set require_hits to false"
+            message = f"there is no {wanted} to heal, so nothing was tested{cure}"
+            module.fail_json(msg=message, rc=EXIT_UNTESTED, healed=[])
         module.exit_json(changed=bool(healed), healed=healed)
 
-    words = [given["kind"]] + peers
+    words = [given["kind"]] + peers + hit_options(given["require_hits"])
     for option in OPTIONS:
         words += typed(option, given[option])
     if module.check_mode:

@@ -15,10 +15,11 @@ from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any, Literal, Union
 
 from ._errors import Error, MissingProgramError
+from ._exit import EXIT_UNTESTED, judge_at_exit
 from ._process import start
 from ._requests import Flapping, encode, needed_capabilities, nest_flapping
 from ._scope import Contact, Scope, check_scope, runs_in_own_namespace, scope_field, selects_target
-from ._strict import EXIT_UNTESTED, is_strict, judge_at_exit
+from ._strict import is_strict
 from ._targets import ContainerObject, Member, Target, group_members, member_target, split_container, target_of
 from ._values import Duration, Peers, duration_text, flatten, flatten_peers, has_port, peer_text
 from ._verdict import Verdict, aborting_error, check_ending, describe_problems, give_all, unless_success, unwind
@@ -137,13 +138,14 @@ class Session:
 
     `scope` is the default for faults, except for partitions and if the fault or `command` selects a target.
 
-    With PLAYDEAD_STRICT=1 in the environment, every fault requires hits, whatever `require_hits` says.
+    A fault that ends early or has no hits raises AssertionError, unless `require_hits` is false. PLAYDEAD_STRICT=1 in
+    the environment overrides that.
 
     A forked child cannot use the session of its parent.
     """
 
     def __init__(
-        self, command: Sequence[str] = ("playdead", "session"), require_hits: bool = False, scope: Scope | None = None
+        self, command: Sequence[str] = ("playdead", "session"), require_hits: bool = True, scope: Scope | None = None
     ):
         if scope is not None:
             check_scope(scope)
@@ -154,7 +156,6 @@ class Session:
         self._suite_scope: Scope | None = None
         self._faults: list[Fault] = []
         self._deferred: list[Verdict] = []
-        self._is_in_with = False
         self._lock = threading.Lock()
         self._last_id = 0
         self._keys = itertools.count(1)
@@ -169,7 +170,8 @@ class Session:
             except BaseException:
                 self._stop()
                 raise
-            atexit.register(judge_at_exit, self)
+        self._at_exit = partial(judge_at_exit, self)
+        atexit.register(self._at_exit)
 
     def dead_host(self, *peers: _Subject, **options: Unpack[Options]) -> Fault:
         """The machine lost power: silence."""
@@ -315,8 +317,7 @@ class Session:
             "probe", peers=texts, expect=expect, timeout=timeout, established=established, only=only, **target
         )
         if outcome["code"] != 0:
-            reasons = outcome["notes"] if self._is_strict else []
-            raise AssertionError("\n".join([outcome["text"].rstrip(), *reasons]))
+            raise AssertionError("\n".join([outcome["text"].rstrip(), *outcome["notes"]]))
         document: dict[str, Any] = outcome["document"]
         return document
 
@@ -403,7 +404,6 @@ class Session:
         may_restart = fields.get("for_") is not None and not any(fault._is_in_with for fault in self._faults)
         if not may_restart and not fields.get("replace"):
             request["separate"] = True
-        # The session then does not wait for a pending ACK.
         if not require_hits and self._has_capability("later"):
             request["require_hits"] = False
         return Fault(self, self.request(do, **request), request, require_hits)
@@ -443,12 +443,12 @@ class Session:
         return self._suite_scope
 
     def __enter__(self) -> Self:
-        self._is_in_with = True
         return self
 
     def __exit__(self, exc_type: object = None, error: BaseException | None = None, *_: object) -> None:
         if self._is_inherited():
             return
+        atexit.unregister(self._at_exit)
         was_running = self._process.returncode is None
         try:
             unwind([partial(give_all, self._deferred), *(fault._end for fault in self._faults)], unless_success(error))

@@ -62,8 +62,7 @@ class Verdict:
         self._has_ended = True
 
         run = run_in_test()
-        can_ask_again = run is not None or self._session._is_in_with or self._session._is_strict
-        later = self._require_hits and can_ask_again and self._session._has_capability("later")
+        later = self._require_hits and self._session._has_capability("later")
         self._healed = self._request(heal=True, later=later)
         if not self._must_defer(self._healed, error):
             self.give(error)

@@ -107,7 +107,7 @@ def pytest_fixture_setup(request: pytest.FixtureRequest) -> Generator[None, Any,
 @pytest.fixture(scope="session")
 def playdead_session() -> Iterator[Session]:
     """One `playdead session` process for all tests. Override this fixture to start it with other options."""
-    with Session(require_hits=True) as session:
+    with Session() as session:
         yield session
 
 

@@ -42,7 +42,7 @@ def ended_early(request, playdead, link, hosts):
     def share_healed(**options):
         fault = hit(link, playdead.partition(groups, for_="10m", **options))
         # The share of the peer keeps the hits.
-        run("playdead", "heal", fault.name, "--netns", link.client)
+        run("playdead", "heal", fault.name, "--no-require-hits", "--netns", link.client)
         return fault
 
     def namespace_recreated(**options):

@@ -1,4 +1,4 @@
-"""An empty test and a sound one for every way in which a fault can end, strict and not."""
+"""An empty test and a sound one for every way in which a fault can end, with each setting."""
 
 import subprocess
 import sys
@@ -34,7 +34,7 @@ def read():
         assert client.recv(1) == b""
 """
 ENDINGS = {
-    "with": "with s.dead_host(peer, require_hits=False): work()",
+    "with": "with s.dead_host(peer): work()",
     "heal": "f = s.dead_host(peer); work(); f.heal(); f.heal(); s.heal()",
     "heal_all": "s.dead_host(peer); work(); s.heal(); s.heal()",
     "never": "s.dead_host(peer); work()",
@@ -44,52 +44,64 @@ ENDINGS = {
 }
 SESSIONS = {"closed": "with Session({}) as s:\n    {}", "left_open": "s = Session({})\n{}"}
 TABLE = pytest.mark.parametrize(
-    ("value", "is_sound", "fails"), [("0", False, False), ("", True, False), ("1", False, True), ("Yes", True, False)]
+    ("value", "opts_out", "is_sound", "fails"),
+    [
+        ("", False, False, True),
+        ("", False, True, False),
+        ("0", True, False, False),
+        ("1", True, False, True),
+        ("Yes", True, True, False),
+    ],
 )
 
 
-def check_script(script, is_sound, fails):
+def arguments(opts_out):
+    return f"{COMMAND}, require_hits=False" if opts_out else COMMAND
+
+
+def check_script(script, is_sound, fails, is_strict):
     source = f"IS_SOUND = {is_sound}{PRELUDE}{script}"
     result = subprocess.run([sys.executable, "-c", source], capture_output=True, text=True, check=False)
     assert (result.returncode != 0) == fails, result.stderr
     assert ("matched no packets" in result.stderr) == fails, result.stderr
-    assert "pass require_hits" not in result.stderr
+    assert not (is_strict and "pass require_hits" in result.stderr)
 
 
 @TABLE
 @pytest.mark.parametrize("session", SESSIONS)
 @pytest.mark.parametrize("ending", ENDINGS)
-def test_a_plain_session(monkeypatch, ending, session, value, is_sound, fails):
+def test_a_plain_session(monkeypatch, ending, session, value, opts_out, is_sound, fails):
     monkeypatch.setenv("PLAYDEAD_STRICT", value)
-    check_script(SESSIONS[session].format(COMMAND, ENDINGS[ending]), is_sound, fails)
+    check_script(SESSIONS[session].format(arguments(opts_out), ENDINGS[ending]), is_sound, fails, opts_out)
 
 
 @TABLE
-def test_a_raw_request(monkeypatch, value, is_sound, fails):
+def test_a_raw_request(monkeypatch, value, opts_out, is_sound, fails):
     monkeypatch.setenv("PLAYDEAD_STRICT", value)
-    script = "s.request('inject', kind='dead-host', peers=[peer]); work()"
-    check_script(SESSIONS["closed"].format(COMMAND, script), is_sound, fails)
+    script = f"s.request('inject', kind='dead-host', peers=[peer], require_hits={False if opts_out else None}); work()"
+    check_script(SESSIONS["closed"].format(COMMAND, script), is_sound, fails, opts_out)
 
 
 @TABLE
-def test_a_partition(monkeypatch, link, value, is_sound, fails):
+def test_a_partition(monkeypatch, link, value, opts_out, is_sound, fails):
     monkeypatch.setenv("PLAYDEAD_STRICT", value)
     expectation = pytest.raises(AssertionError, match="matched no packets") if fails else nullcontext()
-    with expectation, Session(COMMAND) as session, suppress(OSError):
+    with expectation, Session(COMMAND, require_hits=not opts_out) as session, suppress(OSError):
         session.partition([[link.client], [link.peer]])
         if is_sound:
             link.connect()
 
 
 @TABLE
-def test_the_fixture(monkeypatch, pytester, value, is_sound, fails):
+def test_the_fixture(monkeypatch, pytester, value, opts_out, is_sound, fails):
     monkeypatch.setenv("PLAYDEAD_STRICT", value)
-    header = f"IS_SOUND = {is_sound}{PRELUDE}def test(playdead):\n    s = playdead; s.require_hits = False\n    "
+    setting = "s.require_hits = False" if opts_out else "pass"
+    header = f"IS_SOUND = {is_sound}{PRELUDE}def test(playdead):\n    s = playdead; {setting}\n    "
     pytester.makepyfile(**{f"test_{name}": header + ending for name, ending in ENDINGS.items()})
     result = pytester.runpytest_subprocess()
     result.assert_outcomes(**{"failed" if fails else "passed": len(ENDINGS)})
     assert result.ret == int(fails)
-    assert "pass require_hits" not in result.stdout.str()
+    assert ("pass require_hits" in result.stdout.str()) == (fails and not opts_out)
 
 
 @pytest.mark.parametrize("is_sound", [False, True])
@@ -98,7 +110,8 @@ def test_the_fixture(monkeypatch, pytester, value, is_sound, fails):
     [([*COMMAND, "--strict"], "read_later"), (["env", "PLAYDEAD_STRICT=1", "playdead", "session"], "never")],
 )
 def test_a_strict_command(command, ending, is_sound):
-    check_script(SESSIONS["closed"].format(command, ENDINGS[ending]), is_sound, not is_sound)
+    script = SESSIONS["closed"].format(f"{command}, require_hits=False", ENDINGS[ending])
+    check_script(script, is_sound, not is_sound, is_strict=True)
 
 
 @pytest.mark.parametrize("value", ["0", "1"])

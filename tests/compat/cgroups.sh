@@ -66,14 +66,6 @@ program_key() {
   printf %x $(((started << 24 | program) ^ namespace << 32))
 }
 
-to_template() {
-  local key id
-  key=$(program_key)
-  id=$(stat -c %i "$(cgroup_of_program)")
-  sed -E "s/(pid[:-])$program([ -])$key/\1@PID@\2@KEY@/g; s/comment \"$id\"/comment \"@CGROUP_ID@\"/
-    s|level [0-9]+ \"[^\"]*${home##*/}|level @LEVEL@ \"@HOME@|" | uniq
-}
-
 # from_template FILE: a cgroup namespace hides the real level, so rules are repeated for deeper levels, as in playdead.
 from_template() {
   local key id slashes=${home#"$cgroups"}/
@@ -105,13 +97,13 @@ check_scope() {
 
   playdead dead-host 10.0.0.9 --scope "pid:$program" --netns n1 --name other --for 1h
   [ "$(cgroup_of_program)" = "$home/$name" ]
-  record heal other --netns n1 --json
+  record_cleanup other --netns n1 --json
   record renew scoped --for 2h --netns n1 --json
   query_program | jq -en "input == {refused: true, priority: $priority}"
   eventually is_reachable 10.0.0.2
   record status --netns n1 --json 3>&1 | hide_pid >&3
 
-  record heal scoped --netns n1 --json
+  record_cleanup scoped --netns n1 --json
   is_program_restored
   has_no_tables
 }
@@ -126,6 +118,6 @@ check_restart() {
   eventually rmdir "$home/first"
   start_server second
   playdead status --netns n1 --json | jq -en 'input.faults[0].stale | type == "string"'
-  record heal server --netns n1 --json
+  record_cleanup server --netns n1 --json
   has_no_tables
 }

@@ -43,18 +43,6 @@ priority_tag() {
   printf %x:%x $((tag >> 16)) $((tag & 0xffff))
 }
 
-# Under `ip netns exec`, nft lists a cgroup by its ID.
-members_to_template() {
-  local i id program script=
-  for i in 0 1; do
-    program=${members[i]}
-    id=$(stat -c %i "$(cgroup_of_program)")
-    script+="s|level [0-9]+ $id\b|level @LEVEL@ \"@HOME@/@CGROUP$i@\"|; /comment \"[0-9 @ID]+\"/s/\b$id\b/@ID$i@/;"
-    script+="s/\b$(priority_tag 2 "$id")\b/@OPENED$i@/; s/\b$(priority_tag 3 "$id")\b/@MEMBER$i@/;"
-  done
-  sed -E "$script" | uniq
-}
-
 # members_from_template FILE
 members_from_template() {
   local i id cgroup program script=
@@ -86,13 +74,13 @@ check_moved_fault() {
   [ "$(tags_of other)" = "$tags" ]
 
   # Only `meta_moved` protects the cgroup from this sweep.
-  record heal other --netns n1 --json
+  record_cleanup other --netns n1 --json
   record renew "$name" --for 2h --netns n1 --json
   [ "$(cgroup_of_program)" = "$cgroup" ]
   ends 28 member_reaches_p7000
   eventually is_reachable 10.0.0.1:7000
 
-  record heal "$name" --netns n1 --json
+  record_cleanup "$name" --netns n1 --json
   are_members_restored
   has_no_tables
 }

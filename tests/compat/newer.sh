@@ -48,10 +48,10 @@ test_unknown_metadata_fields_are_ignored() {
 }
 
 test_a_host_with_another_protocol_number_can_still_be_healed() {
-  printf '%s\n' '#!/bin/sh' 'ip netns exec n1 "$@" | sed -u "s/\"protocol\":5/\"protocol\":6/"' >newer
+  printf '%s\n' '#!/bin/sh' 'ip netns exec n1 "$@" | sed -u "s/\"protocol\":6/\"protocol\":7/"' >newer
   chmod +x newer
   echo 'nodes.n1.via = "./newer"' >nodes.toml
-  ends 4 playdead dead-host 10.0.0.2 --node n1 --for 1m --nodes nodes.toml; says "protocol 6" "protocol 5"
+  ends 4 playdead dead-host 10.0.0.2 --node n1 --for 1m --nodes nodes.toml; says "protocol 7" "protocol 6"
   p dead-host 10.0.0.2 --name x --for 1m
   ends 0 playdead status --nodes nodes.toml; says 10.0.0.2
   ends 0 playdead renew x --for 2m --nodes nodes.toml

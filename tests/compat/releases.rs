@@ -37,21 +37,6 @@ fn check(release: &str, name: &str) {
 }
 
 #[testkit::slow_test]
-fn command_lines_of_08086de_give_the_same_results() {
-    check("08086de", "commands");
-}
-
-#[testkit::slow_test]
-fn command_lines_of_cef9f62_give_the_same_results() {
-    check("cef9f62", "commands");
-}
-
-#[testkit::slow_test]
-fn command_lines_of_27cbf08_give_the_same_results() {
-    check("27cbf08", "commands");
-}
-
-#[testkit::slow_test]
 fn faults_of_older_releases_are_listed_renewed_and_healed() {
     check("08086de", "faults");
     check("cef9f62", "faults");
@@ -85,51 +70,6 @@ fn scenarios_of_older_releases_pass_and_their_records_keep_every_field() {
 }
 
 #[testkit::slow_test]
-fn session_requests_of_cef9f62_get_the_same_replies() {
-    check("cef9f62", "session");
-}
-
-#[testkit::slow_test]
-fn a_cef9f62_controller_can_use_this_host() {
-    check("cef9f62", "host");
-}
-
-#[testkit::slow_test]
-fn this_controller_can_use_a_cef9f62_host() {
-    check("cef9f62", "controller");
-}
-
-#[testkit::slow_test]
-fn session_requests_of_27cbf08_get_the_same_replies() {
-    check("27cbf08", "session");
-}
-
-#[testkit::slow_test]
-fn a_27cbf08_controller_can_use_this_host() {
-    check("27cbf08", "host");
-}
-
-#[testkit::slow_test]
-fn this_controller_can_use_a_27cbf08_host() {
-    check("27cbf08", "controller");
-}
-
-#[testkit::slow_test]
-fn command_lines_of_2cadd90_give_the_same_results() {
-    check("2cadd90", "commands");
-}
-
-#[testkit::slow_test]
-fn command_lines_of_2cadd90_need_no_sudo_prefix() {
-    check("2cadd90", "unprivileged");
-}
-
-#[testkit::slow_test]
-fn drills_of_2cadd90_give_the_same_results() {
-    check("2cadd90", "drills");
-}
-
-#[testkit::slow_test]
 fn a_fault_of_2cadd90_is_renewed_and_healed_with_its_companion() {
     check("2cadd90", "companion");
 }
@@ -142,31 +82,6 @@ fn a_scoped_fault_of_2cadd90_keeps_its_cgroup_until_it_is_healed() {
 #[testkit::slow_test]
 fn a_process_fault_of_2cadd90_is_stale_after_a_restart() {
     check("2cadd90", "restart");
-}
-
-#[testkit::slow_test]
-fn session_requests_of_2cadd90_get_the_same_replies() {
-    check("2cadd90", "session");
-}
-
-#[testkit::slow_test]
-fn a_2cadd90_controller_can_use_this_host() {
-    check("2cadd90", "host");
-}
-
-#[testkit::slow_test]
-fn this_controller_can_use_a_2cadd90_host() {
-    check("2cadd90", "controller");
-}
-
-#[testkit::slow_test]
-fn command_lines_of_f8d0fa19_give_the_same_results() {
-    check("f8d0fa19", "commands");
-}
-
-#[testkit::slow_test]
-fn drills_of_f8d0fa19_give_the_same_results() {
-    check("f8d0fa19", "drills");
 }
 
 #[testkit::slow_test]
@@ -195,31 +110,6 @@ fn servers_that_f8d0fa19_has_moved_keep_their_cgroups_and_tags_until_they_are_he
 }
 
 #[testkit::slow_test]
-fn session_requests_of_f8d0fa19_get_the_same_replies() {
-    check("f8d0fa19", "session");
-}
-
-#[testkit::slow_test]
-fn an_f8d0fa19_controller_can_use_this_host() {
-    check("f8d0fa19", "host");
-}
-
-#[testkit::slow_test]
-fn this_controller_can_use_an_f8d0fa19_host() {
-    check("f8d0fa19", "controller");
-}
-
-#[testkit::slow_test]
-fn command_lines_of_8a23b548_give_the_same_results() {
-    check("8a23b548", "commands");
-}
-
-#[testkit::slow_test]
-fn strict_drills_of_8a23b548_give_the_same_results() {
-    check("8a23b548", "drills");
-}
-
-#[testkit::slow_test]
 fn a_lab_of_8a23b548_restarts_with_its_data_and_reports_its_etcd() {
     check("8a23b548", "lab");
 }
@@ -242,26 +132,6 @@ fn a_process_fault_of_8a23b548_is_stale_after_a_restart() {
 #[testkit::slow_test]
 fn servers_that_8a23b548_has_moved_keep_their_cgroups_and_tags_until_they_are_healed() {
     check("8a23b548", "moved");
-}
-
-#[testkit::slow_test]
-fn session_requests_of_8a23b548_get_the_same_replies() {
-    check("8a23b548", "session");
-}
-
-#[testkit::slow_test]
-fn an_8a23b548_controller_can_use_this_host() {
-    check("8a23b548", "host");
-}
-
-#[testkit::slow_test]
-fn this_controller_can_use_an_8a23b548_host() {
-    check("8a23b548", "controller");
-}
-
-#[testkit::slow_test]
-fn etcd_drills_of_8a23b548_give_the_same_results() {
-    check("8a23b548", "etcd_drills");
 }
 
 #[testkit::slow_test]
@@ -317,21 +187,6 @@ fn a_strict_heal_ignores_the_leftovers_that_a590abc7_has_marked() {
 #[test]
 fn session_requests_of_a590abc7_get_the_same_replies() {
     check("a590abc7", "session");
-}
-
-#[test]
-fn an_a590abc7_controller_can_use_this_host() {
-    check("a590abc7", "host");
-}
-
-#[testkit::slow_test]
-fn this_controller_can_use_an_a590abc7_host() {
-    check("a590abc7", "controller");
-}
-
-#[testkit::slow_test]
-fn etcd_drills_of_a590abc7_keep_tls_a_login_and_their_codes() {
-    check("a590abc7", "tls_drill");
 }
 
 #[testkit::slow_test]

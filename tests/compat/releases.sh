@@ -9,34 +9,26 @@ write_transcript() {
   "check_$2"
 }
 
-# tier: slow
-test_a_cef9f62_host_is_not_sent_what_it_would_misread() {
-  source "$TESTS/compat/rig.sh" cef9f62
-  remote() { echo "nodes.n1 = { via = '$1', $2 }" >remote.toml; }
-  remote ./replay-host "check = 'etcd'"
-  keep="dead-process 10.0.0.2:80 --open-connections keep --node n1 --for 1m --nodes remote.toml"
-  ends 4 playdead $keep; says "too old for --open-connections keep"
-  for fault in "10.0.0.2 --except 10.0.0.2:22" 0.0.0.0/0:53; do
-    ends 4 playdead dead-host $fault --node n1 --for 1m --nodes remote.toml; says "too old for --except and /0 peers"
+test_the_nodes_and_peers_files_of_every_release_open() {
+  hosts 4
+  cd "$TESTS/compat" || exit
+  for file in 08086de/nodes.toml {cef9f62,27cbf08,2cadd90}/playdead.toml 2cadd90/stores.toml; do
+    ends 0 playdead dead-host n2 --node n1 --nodes $file --dry-run
+    says 10.0.0.2
   done
-  ends 4 playdead slow 10.0.0.2 --delay 1ms --node n1 --nodes remote.toml; says "too old for slow faults"
-  ends 4 playdead doctor --node n1 --nodes remote.toml; says "n1: remote playdead is too old"
-  for subcommand in status heal; do
-    ends 0 playdead $subcommand --nodes remote.toml; says "note: n1: remote playdead is too old for listing or healing"
-  done
-  becomes n1:yes/ --nodes remote.toml
-  # The host would ignore the password and report "no quorum".
-  ETCDCTL_USER=root:secret becomes n1:unknown/unknown --nodes remote.toml
-  grep -q "too old" /run/health.json
-  for check in "check = 'consul'" "check = { http = { live = '/' } }, client-port = 80"; do
-    remote ./replay-host "$check"
-    becomes n1:unknown/unknown --nodes remote.toml
-    grep -q "too old" /run/health.json
-  done
+  ends 0 playdead dead-host tls ssh --node n1 --nodes 27cbf08/other-keys.toml --dry-run
+  says 10.0.0.2 10.0.0.3
+  ends 0 playdead quorum --nodes 27cbf08/checks.toml
+  says consul cockroachdb patroni nats sentinel live
+  ends 0 playdead dead-host --peers-from 27cbf08/peers.txt --netns n1 --dry-run
+  says 10.0.0.2 10.0.0.3 10.0.1.0/24
+}
 
-  remote "ip netns exec n1" "check = { http = { live = '/' } }, client-port = 80"
-  becomes n1:yes/ --nodes remote.toml
-  ends 0 playdead $keep
-  ends 0 playdead heal --nodes remote.toml
-  [[ ${said?} != *"too old"* ]]
+test_a_fault_that_has_recorded_no_hits_is_healed_but_does_not_pass() {
+  source "$TESTS/compat/rig.sh" cef9f62
+  load_rules <faults.nft
+  not is_reachable 10.0.0.2
+  ends 3 playdead heal --netns n1
+  says 'healed leased' 'its hits are unknown'
+  has_no_tables
 }

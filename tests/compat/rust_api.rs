@@ -1,4 +1,4 @@
-//! Uses the whole documented Rust API of cef9f62. `scripts/check-upgrade` also compiles this file against that release.
+//! Uses the whole documented Rust API of cef9f62.
 //!
 //! Matches and struct patterns are exhaustive on purpose: a new variant or field breaks callers, and must break this.
 

@@ -1,4 +1,4 @@
-//! Uses what 0.2.0 added to the Rust API. `scripts/check-upgrade` also compiles this file against 27cbf08.
+//! Uses what 0.2.0 added to the Rust API.
 
 use std::fmt::{Debug, Display};
 use std::net::{TcpListener, TcpStream};

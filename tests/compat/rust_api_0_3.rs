@@ -1,4 +1,4 @@
-//! Uses what 0.3.0 added to the Rust API. `scripts/check-upgrade` also compiles this file against 2cadd90.
+//! Uses what 0.3.0 added to the Rust API.
 
 use std::fmt::Debug;
 use std::net::{SocketAddr, TcpListener, TcpStream};

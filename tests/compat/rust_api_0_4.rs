@@ -1,4 +1,4 @@
-//! Uses what 0.4.0 added to the Rust API. `scripts/check-upgrade` also compiles this file against f8d0fa19.
+//! Uses what 0.4.0 added to the Rust API.
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};

@@ -27,7 +27,7 @@ impl Segment {
     /// Heals all there, and nothing may be left.
     #[track_caller]
     pub fn heal(&self, at: At) {
-        self.playdead(at, "heal");
+        self.playdead(at, "heal --no-require-hits");
         assert_eq!(self.listed(at), "", "left after heal");
     }
 

@@ -1,1 +1,0 @@
-../f8d0fa19/commands.sh

@@ -1,12 +1,16 @@
 //! Whole processes: how long from their start to their end, and how much memory at most.
 
-use std::process::{Command, Stdio};
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 
 pub(crate) const THIS_BUILD: &str = env!("CARGO_BIN_EXE_playdead");
+
+/// The exit code for a fault without hits.
+pub(crate) const UNTESTED: i32 = 3;
 
 static UNDER_TEST: Mutex<&str> = Mutex::new(THIS_BUILD);
 
@@ -38,10 +42,10 @@ pub(crate) fn run(program: &str, words: &[String]) -> Result<Took> {
     let mut command = Command::new(program);
     command.args(words).stdin(Stdio::null()).stdout(Stdio::null());
     let child = command.spawn().with_context(|| format!("cannot run {program}"))?;
-    let (succeeded, kib) = wait(child.id())?;
+    let (status, kib) = wait(child.id())?;
     let ms = start.elapsed().as_secs_f64() * 1e3;
     let first: Vec<_> = words.iter().take(4).collect();
-    ensure!(succeeded, "{program} {first:?}... failed");
+    ensure!(has_succeeded(status, words), "{program} {first:?}... failed");
     Ok(Took { ms, mib: kib / 1024.0 })
 }
 
@@ -75,13 +79,19 @@ pub(crate) fn output(program: &str, words: &[String]) -> Result<(String, f64)> {
     let start = Instant::now();
     let output = Command::new(program).args(words).stdin(Stdio::null()).output()?;
     let ms = start.elapsed().as_secs_f64() * 1e3;
-    ensure!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
+    ensure!(has_succeeded(output.status, words), "{program}: {}", String::from_utf8_lossy(&output.stderr));
     Ok((String::from_utf8_lossy(&output.stdout).into_owned(), ms))
 }
 
-/// Whether it succeeded, and the most memory that it had, in KiB.
+/// The time includes the verdict of a heal or a flap, although no program has used the fault.
+fn has_succeeded(status: ExitStatus, words: &[String]) -> bool {
+    let has_verdict = words.iter().any(|word| word == "heal" || word == "flap");
+    status.success() || (has_verdict && status.code() == Some(UNTESTED))
+}
+
+/// Its exit status, and the most memory that it had, in KiB.
 #[expect(unsafe_code, reason = "the standard library waits without the use of resources")]
-fn wait(pid: u32) -> Result<(bool, f64)> {
+fn wait(pid: u32) -> Result<(ExitStatus, f64)> {
     let mut status = 0;
     // SAFETY: both point to live values of the right types; the process is a child of ours that nobody else waits for.
     let usage = unsafe {
@@ -92,7 +102,7 @@ fn wait(pid: u32) -> Result<(bool, f64)> {
     };
     #[expect(clippy::cast_precision_loss, reason = "less than 2^52 KiB")]
     let kib = usage.ru_maxrss as f64;
-    Ok((status == 0, kib))
+    Ok((ExitStatus::from_raw(status), kib))
 }
 
 /// Words as they are typed.

@@ -148,7 +148,7 @@ impl Session {
 
     /// `wait` closes the session's input.
     pub(crate) fn end(mut self) -> Result<()> {
-        ensure!(self.child.wait()?.success(), "the session failed");
+        ensure!(matches!(self.child.wait()?.code(), Some(0 | crate::process::UNTESTED)), "the session failed");
         Ok(())
     }
 }

@@ -87,7 +87,7 @@ def make_dead_host(lab: Lab, member: str) -> None:
 
 
 def heal(lab: Lab, _member: str) -> None:
-    lab.run("heal", FAULT_NAME)
+    lab.run("heal", "--no-require-hits", FAULT_NAME)
 
 
 FAILURES = {

@@ -23,7 +23,7 @@ fn keep_resets_an_open_connection_only_when_the_client_sends() {
     client.set_read_timeout(Some(testkit::DEADLINE)).unwrap();
     client.write_all(b"x").unwrap();
     let after_sending = client.read(&mut [0]).map_err(|error| error.kind());
-    run("heal");
+    run("heal --no-require-hits");
 
     assert_eq!(idle, Err(ErrorKind::WouldBlock));
     assert_eq!(new, Err(ErrorKind::ConnectionRefused));

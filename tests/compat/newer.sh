@@ -18,7 +18,7 @@ test_a_fault_with_any_unrecognized_comment_is_listed_and_healed() {
     ends 1 ping_peer
     playdead status --json | jq -en 'input.faults | length == 1 and (.[0]
       | .active and (.unrecognized | startswith("playdead ")) and .peers[0].peer == "10.0.0.2" and .hits.to.packets > 0)'
-    ends 0 playdead ${heal[round++ % 3]}; says "healed new"
+    ends 3 playdead ${heal[round++ % 3]}; says "healed new" "its hits are unknown"
     prints_nothing ip netns exec n1 nft list tables
     eventually ping_peer
   done
@@ -32,8 +32,8 @@ test_an_unrecognized_fault_is_never_verified_renewed_or_replaced() {
   ends 1 p dead-host 10.0.0.9 --name new; says "playdead 9.1.0"
   ends 1 p unreachable 10.0.0.2 --replace; says "playdead 9.1.0"
   ends 0 p unreachable 10.0.0.2 --name other; says "new (slow 10.0.0.2) is also active"
-  ends 0 p heal other; says "new (slow 10.0.0.2) is also active"
-  ends 0 playdead heal; says "new is still active"
+  ends 0 p heal --no-require-hits other; says "new (slow 10.0.0.2) is also active"
+  ends 0 playdead heal --no-require-hits; says "new is still active"
   ends 1 ping_peer
   echo '{"do":"heal"}' | p session | jq -en 'input.ok.document.healed[0].name == "new"'
   eventually ping_peer
@@ -55,5 +55,5 @@ test_a_host_with_another_protocol_number_can_still_be_healed() {
   p dead-host 10.0.0.2 --name x --for 1m
   ends 0 playdead status --nodes nodes.toml; says 10.0.0.2
   ends 0 playdead renew x --for 2m --nodes nodes.toml
-  ends 0 playdead heal --nodes nodes.toml; says "healed x"
+  ends 0 playdead heal --no-require-hits --nodes nodes.toml; says "healed x"
 }

@@ -136,7 +136,7 @@ fn a_fault_is_injected_observed_and_healed() -> Result<()> {
     let peer: SocketAddr = listener.local_addr().unwrap();
     let builder = Fault::dead_process(peer).and("127.0.0.8:1").with("127.0.0.0/8".parse::<IpNet>().unwrap());
     let builder = builder.direction(Direction::Both).proto(Proto::All).connections(Connections::All).connects_to(1);
-    let fault: InjectedFault = builder.name("api").lease(MINUTE).replace().inject(&netns)?;
+    let fault: InjectedFault = builder.name("api").lease(MINUTE).replace().require_hits(false).inject(&netns)?;
     let (name, _notes): (String, &[String]) = (fault.name(), fault.notes());
     assert_eq!(name, "api");
 
@@ -172,7 +172,7 @@ fn every_constructor_and_error_kind_remains() -> Result<()> {
         (Fault::lossy(peer, 2.5), "lossy"),
         (Fault::new(Kind::Hush, peer), "hush"),
     ] {
-        assert!(fault.inject(&by_pid)?.name().starts_with(kind));
+        assert!(fault.clone().require_hits(false).inject(&by_pid)?.name().starts_with(kind));
     }
     let error: Error = Fault::dead_process("127.0.0.9").inject(&by_path).unwrap_err();
     assert_eq!(
@@ -192,5 +192,5 @@ fn a_partition_is_injected_and_healed() -> Result<(), Error> {
     shell("ip netns del n1; ip netns del n2");
     assert_eq!(Partition::default().inject().unwrap_err().kind(), ErrorKind::Usage);
     let partition = Partition::new().group([&a]).group(vec![&b]).one_way().lease(MINUTE);
-    partition.clone().inject()?.heal()
+    partition.clone().require_hits(false).inject()?.heal()
 }

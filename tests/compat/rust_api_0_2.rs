@@ -45,14 +45,14 @@ fn a_slow_fault_passes_and_counts_packets() -> Result<()> {
     let (netns, peer) = (Netns::current()?, listener.local_addr().unwrap());
     let link = SlowLink::new().delay(Duration::from_millis(2)).delay_jitter(Duration::from_millis(1));
     let link = link.rate(10_000_000u64).mtu(1400u16);
-    let fault: InjectedFault = Fault::slow(peer, link).inject(&netns)?;
+    let fault: InjectedFault = Fault::slow(peer, link).require_hits(false).inject(&netns)?;
     TcpStream::connect(peer).unwrap();
     assert!(fault.counters()?.to_peer.packets > 0);
     let (dropped, early_ends): (u64, Vec<String>) = (fault.dropped(), fault.early_ends());
     assert_eq!((dropped, early_ends), (0, vec![]));
     fault.heal()?;
 
-    Fault::slow(peer, link.reorder(1.0).duplicate(2.0).corrupt(3.0)).inject(&netns)?.heal()?;
+    Fault::slow(peer, link.reorder(1.0).duplicate(2.0).corrupt(3.0)).require_hits(false).inject(&netns)?.heal()?;
     assert_eq!(Fault::slow(peer, SlowLink::default()).inject(&netns).unwrap_err().kind(), ErrorKind::Usage);
     Ok(())
 }
@@ -63,7 +63,8 @@ fn a_fault_flaps_and_spares_its_exceptions() -> Result<()> {
     let port = listener.local_addr().unwrap().port();
     let flap = Flap::new().up(MINUTE).down(MINUTE).jitter(5u8).seed(u64::MAX).cycles(2u64);
     let builder = Fault::dead_process(format!("127.0.0.8/31:{port}")).except("127.0.0.8");
-    let fault = builder.allow_lockout().allow_host_network().flap(flap).inject(&Netns::current()?)?;
+    let fault =
+        builder.allow_lockout().allow_host_network().flap(flap).require_hits(false).inject(&Netns::current()?)?;
     assert_eq!(["127.0.0.8", "127.0.0.9"].map(|host| TcpStream::connect((host, port)).is_ok()), [true, false]);
     fault.heal()
 }
@@ -72,7 +73,8 @@ fn a_fault_flaps_and_spares_its_exceptions() -> Result<()> {
 fn a_target_fails_itself() -> Result<()> {
     let [netns, _] = two_namespaces()?;
     let mut process = netns.run(|| Command::new("sleep").arg("infinity").spawn())?.unwrap();
-    let fault = Netns::of_process(process.id()).and_then(|target| Fault::dead_host(Itself).inject(&target));
+    let fault =
+        Netns::of_process(process.id()).and_then(|target| Fault::dead_host(Itself).require_hits(false).inject(&target));
     let healed = fault.and_then(InjectedFault::heal);
     process.kill().unwrap();
     process.wait().unwrap();
@@ -83,11 +85,11 @@ fn a_target_fails_itself() -> Result<()> {
 fn a_partition_is_named_replaced_and_flapped() -> Result<()> {
     let [a, b] = two_namespaces()?;
     let partition = Partition::new().group([&a]).group([&b]).name("split").allow_lockout().allow_host_network();
-    let first = partition.clone().lease(MINUTE).inject()?;
-    let second = partition.clone().one_way().replace().inject()?;
+    let first = partition.clone().lease(MINUTE).require_hits(false).inject()?;
+    let second = partition.clone().one_way().replace().require_hits(false).inject()?;
     assert_eq!([first.name(), second.name()], ["split"; 2]);
     drop((first, second));
-    partition.flap(Flap::new().up(MINUTE).down(MINUTE)).inject()?.heal()
+    partition.flap(Flap::new().up(MINUTE).down(MINUTE)).require_hits(false).inject()?.heal()
 }
 
 #[test]

@@ -20,7 +20,7 @@ const _: fn(&str) -> Scope = Scope::unit;
 fn a_fault_scoped_to_this_process_reports_its_hits_and_contacts() -> Result<()> {
     let listener = TcpListener::bind("127.0.0.9:0").unwrap();
     let peer = listener.local_addr().unwrap();
-    let fault = Fault::dead_host(peer).scope(Scope::process()).inject(&Netns::current()?)?;
+    let fault = Fault::dead_host(peer).scope(Scope::process()).require_hits(false).inject(&Netns::current()?)?;
     TcpStream::connect_timeout(&peer, Duration::from_millis(200)).unwrap_err();
     let outcome: FaultOutcome = fault.finish()?;
     TcpStream::connect(peer).unwrap();
@@ -39,7 +39,7 @@ fn a_fault_scoped_to_another_process_spares_this_one() -> Result<()> {
     let peer = listener.local_addr().unwrap();
     let netns = Netns::current()?;
     let mut process = Command::new("sleep").arg("infinity").spawn().unwrap();
-    let fault = Fault::dead_process(peer).scope(Scope::pid(process.id())).inject(&netns);
+    let fault = Fault::dead_process(peer).scope(Scope::pid(process.id())).require_hits(false).inject(&netns);
     let connection = TcpStream::connect(peer);
     let outcome = fault.and_then(playdead::InjectedFault::finish);
     process.kill().unwrap();
@@ -56,7 +56,7 @@ fn a_fault_scoped_to_another_process_spares_this_one() -> Result<()> {
 #[test]
 fn the_outcome_of_a_removed_fault_has_an_early_end() -> Result<()> {
     let fault = Fault::dead_host("127.0.0.9").name("removed").lease(Duration::from_secs(600));
-    let fault = fault.inject(&Netns::current()?)?;
+    let fault = fault.clone().require_hits(false).inject(&Netns::current()?)?;
     assert!(Command::new("nft").arg("delete table inet playdead-removed").status().unwrap().success());
     let outcome = fault.finish()?;
     assert_eq!(outcome.early_ends().len(), 1);

@@ -23,7 +23,7 @@ fn an_outcome_names_the_program_that_met_the_fault() -> Result<()> {
 #[test]
 fn an_outcome_lists_the_known_gaps() -> Result<()> {
     // Excepting a local address spares all of its traffic.
-    let fault = Fault::dead_host("127.0.0.9").except("127.0.0.1").inject(&Netns::current()?)?;
+    let fault = Fault::dead_host("127.0.0.9").except("127.0.0.1").require_hits(false).inject(&Netns::current()?)?;
     let outcome = fault.finish()?;
 
     let gaps: Vec<String> = outcome.gaps();

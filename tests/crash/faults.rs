@@ -56,7 +56,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         }),
         trial("heal", Tier::Slow, || {
             let before = ["hush 10.99.0.2:80 --name a", "dead-host 10.99.0.3 --name b"];
-            Change::new(1, &before, "heal", &["pass a; pass b"])
+            Change::new(1, &before, "heal --no-require-hits", &["pass a; pass b"])
         }),
         trial("partition", Tier::Quick, || {
             let shut = "partition n0 n1,n2 --name split --nodes FILE; shut split";

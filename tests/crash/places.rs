@@ -169,7 +169,7 @@ impl Places {
 
     /// `heal` heals all, and nothing is left in the kernel.
     pub(crate) fn check_heal(&self) -> Result<(), String> {
-        let output = self.run("heal");
+        let output = self.run("heal --no-require-hits");
         if !output.status.success() {
             return Err(format!("heal: {output:?}"));
         }

@@ -208,7 +208,7 @@ fn it_ends_with_its_process_with_heal_and_with_its_command() {
 
     let healed = start(&lab, long);
     active();
-    assert!(lab.done("--node LAB/agent heal").starts_with("healed flap-dead-host-etcd1-"));
+    assert!(lab.done("--node LAB/agent heal --no-require-hits").starts_with("healed flap-dead-host-etcd1-"));
     gone();
     assert_eq!(document(healed)["edges"].as_array().unwrap().len(), 1);
 

@@ -38,8 +38,8 @@ sample_faults() {
     sample injecting-faults-and-partitions $fault --for 10m --name one
     sample status status
     sample heal heal --netns n1
-    playdead heal --netns n2
-    playdead heal
+    playdead heal --no-require-hits --netns n2
+    playdead heal --no-require-hits
   done
 
   playdead dead-host 10.0.0.2 --netns n1 --name one --for 10m
@@ -69,14 +69,14 @@ sample_probes() {
 
   playdead unreachable 10.0.0.2
   sample probe probe 10.0.0.2:7000 --only connect,udp-recverr,raw-ping --timeout 1m
-  playdead heal
+  playdead heal --no-require-hits
 
   playdead dead-host 10.0.0.2
   sample probe-without-a-peer probe --timeout 100ms
   # Without a ping, the verdict is inconclusive.
   sysctl -qw net.ipv4.ping_group_range="1 0"
   not setpriv --bounding-set -net_raw playdead probe 10.0.0.2:7000 --timeout 100ms --expect hush --json | save probe
-  playdead heal
+  playdead heal --no-require-hits
 }
 
 # request DO [FIELDS]: sends a request to the session, and keeps the reply.

@@ -93,7 +93,7 @@ fn isolate_the_leader(is_service: bool) {
     let others = lab.run(&format!("partition --nodes {file} --isolate {} --name split", new.leader().unwrap()));
     assert_eq!(others.status.code(), Some(1), "{others:?}");
 
-    lab.done(&format!("--nodes {file} heal split"));
+    lab.done(&format!("--nodes {file} heal --no-require-hits split"));
     lab.until(&quorum, "whole again", |seen| seen.through() == ALL);
     assert_eq!(lab.listed("agent"), "");
 }

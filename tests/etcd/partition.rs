@@ -16,7 +16,7 @@ fn is_whole(seen: &Seen) -> bool {
 #[track_caller]
 fn heal(lab: &Lab, name: &str) {
     let nodes: Vec<_> = ALL.iter().map(|node| format!("--node LAB/{node}")).collect();
-    lab.done(&format!("{} heal {name}", nodes.join(" ")));
+    lab.done(&format!("{} heal --no-require-hits {name}", nodes.join(" ")));
     assert_eq!(ALL.map(|node| lab.listed(node)), ["", "", ""], "left after heal");
 }
 
@@ -109,7 +109,7 @@ fn link_local_addresses_are_cut_too() {
     assert!(lab.pings("etcd1", &own));
     lab.done("partition --lab LAB etcd1 etcd2 --name split");
     assert!(lab.is_cut("etcd1", &own));
-    lab.done("--node LAB/etcd1 --node LAB/etcd2 heal split");
+    lab.done("--node LAB/etcd1 --node LAB/etcd2 heal --no-require-hits split");
     assert!(lab.pings("etcd1", &own));
 }
 
@@ -119,11 +119,11 @@ fn nodes_need_no_check_to_be_parted_and_the_heard_one_no_place() {
     let nodes = lab.file("plain.toml", "nodes.a.netns = \"LAB-etcd1\"\nnodes.b.netns = \"LAB-etcd2\"\n");
     lab.done(&format!("--nodes {nodes} partition --isolate a"));
     assert!(lab.is_cut("etcd1", "etcd2"));
-    lab.done(&format!("--nodes {nodes} heal"));
+    lab.done(&format!("--nodes {nodes} heal --no-require-hits"));
     let nodes = lab.file("half.toml", "nodes.a.netns = \"LAB-etcd1\"\nnodes.b.addresses = [\"10.77.0.12\"]\n");
     lab.done(&format!("--nodes {nodes} partition a b --one-way"));
     assert!(lab.is_cut("etcd1", "10.77.0.12"));
-    lab.done(&format!("--nodes {nodes} heal"));
+    lab.done(&format!("--nodes {nodes} heal --no-require-hits"));
 }
 
 /// Without answers to ARP the deaf side would soon not be heard either.
@@ -137,7 +137,7 @@ fn who_is_deaf_goes_on_finding_the_others() {
         let known = lab.inside("etcd1", &format!("ip neighbour show to {address}"));
         assert!(known.contains("lladdr"), "{known}");
     }
-    lab.done("--node LAB/etcd1 heal deaf");
+    lab.done("--node LAB/etcd1 heal --no-require-hits deaf");
 }
 
 #[testkit::slow_test]
@@ -176,7 +176,7 @@ fn nodes_in_one_namespace_can_be_on_one_side() {
     let file = lab.file("nodes.toml", &nodes);
     lab.done(&format!("--nodes {file} partition a,b c --for 10m"));
     assert!(lab.is_cut("etcd1", "etcd2") && lab.pings("etcd1", "agent"));
-    lab.done("--node LAB/etcd1 --node LAB/etcd2 heal");
+    lab.done("--node LAB/etcd1 --node LAB/etcd2 heal --no-require-hits");
     let refused = lab.run(&format!("--nodes {file} partition a b,c"));
     assert_eq!(refused.status.code(), Some(2), "{refused:?}");
 }
@@ -197,7 +197,7 @@ fn it_lasts_as_long_as_its_lease_or_its_command_and_all_or_nothing_is_written() 
     assert!(status.contains("  kind    partition\n  peers   etcd1, etcd2, etcd3\n"), "{status}");
     lab.done(&format!("{nodes} renew leased --for 100ms"));
     lab.wait_until_reachable("etcd1", "etcd2");
-    lab.done(&format!("{nodes} heal"));
+    lab.done(&format!("{nodes} heal --no-require-hits"));
 
     let namespace = format!("{}-etcd3", lab.name);
     let foreign = ["netns", "exec", &namespace, "nft", "add", "table", "inet", "playdead-x"];
@@ -253,7 +253,7 @@ fn only_the_nodes_that_it_is_about_have_to_be_there() {
         "{noted}"
     );
     assert!(lab.is_cut("etcd1", "etcd2"));
-    lab.done("--node LAB/etcd1 --node LAB/etcd2 heal split");
+    lab.done("--node LAB/etcd1 --node LAB/etcd2 heal --no-require-hits split");
     for (line, missing) in
         [("a gone", "node gone: "), ("--isolate a", "node dead: "), ("--split halves", "node dead: ")]
     {
@@ -275,7 +275,7 @@ fn a_node_of_a_file_is_a_peer_of_every_kind_by_its_name() {
     assert_eq!(made["faults"][0]["peers"][0]["name"], "db", "{made}");
     lab.done(&format!("{on} probe db:2379 --only connect --timeout 300ms --expect dead-host"));
     lab.done(&format!("{on} probe db --fault x --timeout 300ms"));
-    lab.done(&format!("{on} heal x"));
+    lab.done(&format!("{on} heal --no-require-hits x"));
     lab.done(&format!("{on} flap dead-process me:2379 --up 20ms --down 20ms --cycles 1"));
     let unknown = lab.run(&format!("--nodes {file} --node nobody dead-host db"));
     assert_eq!(unknown.status.code(), Some(2), "{unknown:?}");
@@ -308,7 +308,7 @@ fn a_partition_can_come_and_go_and_is_one_entry_of_status() {
     let status = lab.done("--node LAB/etcd1 --node LAB/agent status");
     assert_eq!(status.lines().filter(|line| line.contains("split")).count(), 1, "{status}");
     assert!(status.contains(" partition\n"), "{status}");
-    lab.done("--node LAB/etcd1 --node LAB/agent heal split");
+    lab.done("--node LAB/etcd1 --node LAB/agent heal --no-require-hits split");
 }
 
 /// Nobody would be cut by an address that is another's, or nobody's.

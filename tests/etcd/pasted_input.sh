@@ -16,7 +16,7 @@ test_a_role_without_a_port_means_the_ports_of_its_member() {
     ends 0 playdead dead-process "$peer" --node agent
     says "$(leader) ($address:2379, $address:2380,"
     ends 0 playdead probe "$address:2379" --node agent --expect dead-process
-    ends 0 playdead heal "$(leader)."
+    ends 0 playdead heal --no-require-hits "$(leader)."
     says healed
   done
   ends 0 playdead hung-process a-follower --node agent --dry-run
@@ -26,7 +26,7 @@ test_a_role_without_a_port_means_the_ports_of_its_member() {
   ends 0 playdead dead-host agent --with leader --node agent
   ends 0 playdead status
   says "$address/32"
-  ends 0 playdead heal
+  ends 0 playdead heal --no-require-hits
   ends 0 playdead partition --isolate "$address" --dry-run
   says "playdead-partition-$(leader)-etcd"
 }
@@ -36,7 +36,7 @@ test_a_fault_on_a_lab_node_notes_that_the_target_has_no_route_to_it() {
   note="no route to etcd1 on this host"
   ends 0 playdead dead-host etcd1 --name x
   says "$note" "--node lab/agent"
-  ends 0 playdead heal x
+  ends 0 playdead heal --no-require-hits x
   ip route add default via 10.0.0.1
   ends 0 playdead dead-process etcd1:2379 --dry-run
   says "$note"

@@ -35,7 +35,7 @@ test_a_slow_follower_stays_in_its_cluster_and_the_other_members_are_not_delayed(
   [ "$(least_ms $leader $other)" -lt 75 ]
   [ "$(leader_and_term)" = "$before" ]
 
-  playdead heal link --node n$leader --node n$other --nodes nodes.toml
+  playdead heal --no-require-hits link --node n$leader --node n$other --nodes nodes.toml
   wait $!
   grep 'and dropped 0$' report
   [ "$(least_ms $leader $slow)" -lt 75 ]

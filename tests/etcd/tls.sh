@@ -41,7 +41,7 @@ test_a_control_plane_that_asks_for_certificates_is_found_and_asked() {
   ends 0 env ETCDCTL_CACERT=ca.crt ETCDCTL_CERT=healthcheck-client.crt ETCDCTL_KEY=healthcheck-client.key \
     "$PLAYDEAD" dead-host "$leader" --netns agent
   says "dead-host cp1 (10.0.0.2)"
-  ends 0 playdead heal --netns agent
+  ends 0 playdead heal --no-require-hits --netns agent
 
   fields='check = "etcd", cacert = "ca.crt", cert = "healthcheck-client.crt", key = "healthcheck-client.key"'
   echo "nodes.cp1 = { netns = \"cp1\", $fields }" >here.toml
@@ -60,7 +60,7 @@ test_a_control_plane_that_asks_for_certificates_is_found_and_asked() {
   says "node cp1" "none.crt" "No such file"
   # What ends a fault needs no certificates.
   ends 0 playdead dead-host 10.0.0.1 --netns cp1
-  ends 0 playdead heal --nodes bad.toml
+  ends 0 playdead heal --no-require-hits --nodes bad.toml
   says "healed"
   sed -i 's|none.crt|../pki/other.crt|' bad.toml
   ends 0 playdead quorum --nodes bad.toml

@@ -106,7 +106,7 @@ pub(crate) fn run(failure: &Failure, location: Location, vantage: Option<Vantage
     };
     let mend = |rig: &Rig| match vantage {
         None => failure.mend.unwrap()(rig),
-        Some(vantage) => level.playdead(rig, vantage, "heal"),
+        Some(vantage) => level.playdead(rig, vantage, "heal --no-require-hits"),
     };
     let later = failure.mended_after().map(|after| (after, &mend as &dyn Fn(&Rig)));
     let mut seen = record(failure, location, event, later);

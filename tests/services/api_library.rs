@@ -31,7 +31,7 @@ fn suite() {
     let quorum = Quorum::of([&a, &b, &c]);
     assert!(quorum.wait(DEADLINE).unwrap().leader().unwrap().starts_with("etcd"));
 
-    let partition = Partition::new().group([&a]).group([&b, &c]).inject().unwrap();
+    let partition = Partition::new().group([&a]).group([&b, &c]).require_hits(false).inject().unwrap();
     eventually("only the majority has a quorum", || {
         let status = quorum.status().unwrap();
         status.through() == ["etcd2", "etcd3"] && status.without_quorum() == ["etcd1"]
@@ -49,7 +49,7 @@ fn suite() {
     let etcd2: SocketAddr = std::env::var("ETCD2").unwrap().parse().unwrap();
     let connect = || a.run(|| TcpStream::connect(etcd2).map(drop).map_err(|error| error.kind())).unwrap();
     for fault in [Fault::dead_process(Itself), Fault::dead_process(":2379")] {
-        let fault = fault.inject(&b).unwrap();
+        let fault = fault.clone().require_hits(false).inject(&b).unwrap();
         assert_eq!(connect(), Err(std::io::ErrorKind::ConnectionRefused));
         fault.heal().unwrap();
         assert_eq!(connect(), Ok(()));
@@ -60,11 +60,11 @@ fn suite() {
     for error in [fault.inject(&whole).unwrap_err(), partition.inject().unwrap_err()] {
         assert!(error.kind() == ErrorKind::Usage && error.to_string().contains("uses the host network"), "{error}");
     }
-    fault.allow_host_network().inject(&whole).unwrap().heal().unwrap();
-    partition.allow_host_network().inject().unwrap().heal().unwrap();
+    fault.allow_host_network().require_hits(false).inject(&whole).unwrap().heal().unwrap();
+    partition.allow_host_network().require_hits(false).inject().unwrap().heal().unwrap();
 
     let fault = Fault::dead_process("etcd2:2379");
-    let before_restart = fault.inject(&a).unwrap();
+    let before_restart = fault.clone().require_hits(false).inject(&a).unwrap();
     docker("restart -t 0 etcd1");
     assert_eq!(connect(), Ok(()));
     assert_eq!(before_restart.early_ends(), ["container etcd1 restarted with a new network namespace"]);
@@ -73,7 +73,7 @@ fn suite() {
     quorum.wait(DEADLINE).unwrap();
 
     // The handle has followed the container.
-    let before_stop = fault.inject(&a).unwrap();
+    let before_stop = fault.clone().require_hits(false).inject(&a).unwrap();
     assert_eq!(connect(), Err(std::io::ErrorKind::ConnectionRefused));
     docker("kill etcd1");
     assert!(before_stop.counters().unwrap().to_peer.packets > 0);

@@ -22,7 +22,7 @@ fn about(container: &str, request: &str, name: &str) -> Value {
 }
 
 fn heal(container: &str, name: &str) -> Value {
-    json!({ "do": "heal", "names": [name], "container": container })
+    json!({ "do": "heal", "require-hits": false, "names": [name], "container": container })
 }
 
 #[testkit::extra_test]
@@ -35,7 +35,7 @@ fn an_unprivileged_session_injects_in_containers_and_reports_their_restarts() {
     restart_and_stop(&machine, &mut session);
     session.stdin = None;
     assert!(session.child.wait().unwrap().success());
-    assert_eq!(machine.playdead("heal --everywhere"), "nothing to heal");
+    assert_eq!(machine.playdead("heal --no-require-hits --everywhere"), "nothing to heal");
 }
 
 fn partition_and_quorum(machine: &Machine, session: &mut Session) {
@@ -52,7 +52,7 @@ fn partition_and_quorum(machine: &Machine, session: &mut Session) {
     });
     let counters = session.done(&json!({ "do": "counters", "name": reply["name"] }));
     assert!(counters["from_peer"]["packets"].as_u64() > Some(0) && counters["early_ends"].is_null(), "{counters}");
-    session.done(&json!({ "do": "heal", "names": [reply["name"]] }));
+    session.done(&json!({ "do": "heal", "require-hits": false, "names": [reply["name"]] }));
     let report = session.done(&json!({ "do": "quorum", "nodes": machine.directory(), "wait": "60s" }));
     assert_eq!(report["document"]["quorum"]["through"], json!(["member1", "member2", "member3"]), "{report}");
 
@@ -73,7 +73,7 @@ fn host_network_guard(machine: &Machine, session: &mut Session) {
         session.refuses(&request, 2, "container whole uses the host network");
         request["allow-host-network"] = true.into();
         let name = session.done(&request)["name"].clone();
-        session.done(&json!({ "do": "heal", "names": [name] }));
+        session.done(&json!({ "do": "heal", "require-hits": false, "names": [name] }));
     }
     session.refuses(&json!({ "do": "inject", "kind": "dead-host", "pid": 1 }), 2, "host network");
 }
@@ -124,7 +124,7 @@ fn restart_and_stop(machine: &Machine, session: &mut Session) {
     session.refuses(&json!({ "do": "inject", "kind": "dead-host", "container": "etcd2" }), 1, "is not running");
     machine.done("docker rm etcd2");
     assert_eq!(
-        session.done(&json!({ "do": "heal", "container": "etcd2" }))["document"]["healed"][0]["name"],
+        session.done(&json!({ "do": "heal", "require-hits": false, "container": "etcd2" }))["document"]["healed"][0]["name"],
         "removed"
     );
     session.refuses(&heal("mistyped", "stopped"), 1, "no running container");

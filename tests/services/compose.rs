@@ -55,7 +55,7 @@ impl Project {
     }
 
     fn heal(&self) {
-        self.ends("heal --everywhere", 0, &[]);
+        self.ends("heal --no-require-hits --everywhere", 0, &[]);
     }
 
     fn inspect(&self, container: &str, field: &str) -> String {
@@ -134,8 +134,8 @@ fn a_target_without_a_peer_fails_itself(project: &Project) {
     project.machine.done("test ! -e /run/own/ran");
     let place = project.faults()[0]["place"].as_str().unwrap().to_owned();
     project.ends(&format!("status --{place}"), 0, &["dead-host-db-"]);
-    project.ends("heal --all", 0, &["still active in container db", "--container db`"]);
-    project.ends("heal --everywhere", 0, &["in container db"]);
+    project.ends("heal --no-require-hits --all", 0, &["still active in container db", "--container db`"]);
+    project.ends("heal --no-require-hits --everywhere", 0, &["in container db"]);
     project.assert_connection("client", "db", "open");
 
     for line in ["dead-process --container db", "dead-process :6379 --container db", "dead-process --node db PROJECT"] {
@@ -180,7 +180,15 @@ fn a_scaled_service_means_all_replicas(project: &Project) {
             project.assert_connection("client", replica, "silent");
         }
         project.assert_connection("client", "db", "open");
-        project.ends(if line.starts_with("partition") { "heal PROJECT" } else { "heal web PROJECT" }, 0, &[]);
+        project.ends(
+            if line.starts_with("partition") {
+                "heal --no-require-hits PROJECT"
+            } else {
+                "heal --no-require-hits web PROJECT"
+            },
+            0,
+            &[],
+        );
         assert_eq!(project.faulty(), [""; 0]);
     }
     project.ends("partition --isolate web PROJECT", 0, &[]);
@@ -191,7 +199,7 @@ fn a_scaled_service_means_all_replicas(project: &Project) {
     project.machine.done("docker stop shop-web-2");
     project.ends("dead-host web PROJECT --name web", 0, &[]);
     assert_eq!(project.faulty(), ["shop-web-1"]);
-    project.ends("heal web PROJECT", 0, &["healed web"]);
+    project.ends("heal --no-require-hits web PROJECT", 0, &["healed web"]);
     project.ends("partition web client PROJECT --dry-run", 0, &["node web-2", "is not running"]);
     project.machine.done("docker start shop-web-2");
 }
@@ -208,7 +216,7 @@ fn services_without_their_own_network_are_left_out(project: &Project) {
         let text = project.ends(&format!("{command} PROJECT"), 0, &["partition-db", "skipped: node whole"]);
         assert!(!text.contains("of-the-host"), "{text}");
     }
-    project.ends("heal of-the-host", 0, &["healed of-the-host"]);
+    project.ends("heal --no-require-hits of-the-host", 0, &["healed of-the-host"]);
 
     project.ends("partition --isolate whole PROJECT", 2, &["--allow-host-network"]);
     project.ends("partition --isolate agent PROJECT", 2, &["share a network namespace"]);

@@ -46,7 +46,7 @@ END
   ends 0 as_user dead-process a --compose .
   says "a ($(address_of a):12379, $(address_of a):12380)"
   becomes "^a:no/no b:yes/yes c:yes/yes" --compose .
-  playdead heal --compose .
+  playdead heal --no-require-hits --compose .
   ends 0 playdead storm --compose . --kinds dead-process --every 400ms --for 1s --quiet-end 60s --seed 1 --require-hits
 
   kill -KILL "$(server_process b)"
@@ -178,7 +178,7 @@ END
   is_primary() { [ "$(inside haproxy psql -h "$(address_of "$1")" -U postgres -Atc 'select pg_is_in_recovery()')" = f ]; }
   DEADLINE=$((DEADLINE + 20)) eventually is_primary "$new"
   inside haproxy curl -s --max-time 30 -o /dev/null "$(address_of "$old"):8009/patroni"
-  playdead heal --compose .
+  playdead heal --no-require-hits --compose .
 
   # Without pg_rewind, the old primary runs as a replica that cannot follow.
   has_diverged() {

@@ -90,7 +90,7 @@ fn no_entry_point_writes_into_the_host_through_a_container_unless_allowed() {
         assert_ends(&machine, &line, 2, "--allow-host-network");
         assert!(!machine.done("nft list tables").contains("playdead"), "{line}");
         machine.playdead(&format!("{line} --allow-host-network"));
-        machine.playdead("heal --everywhere");
+        machine.playdead("heal --no-require-hits --everywhere");
     }
     for (allowed, expected) in [(false, "\"code\":2"), (true, "\"ok\"")] {
         let request =

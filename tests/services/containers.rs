@@ -89,7 +89,7 @@ impl Served {
 
     fn fault(&self, place: &str, line: &str) -> Views {
         let views = self.watch(|| drop(self.machine.playdead(&format!("{place} {line}"))));
-        self.machine.playdead(&format!("{place} heal"));
+        self.machine.playdead(&format!("{place} heal --no-require-hits"));
         self.wait();
         views
     }
@@ -169,7 +169,7 @@ fn a_dead_published_port_spares_another_container_with_the_same_inner_port() {
     eventually("the client loses its connection", || subscriber.try_wait().unwrap().is_some());
     assert!(String::from_utf8_lossy(&ping(6379).stderr).contains("Connection refused"), "{:?}", ping(6379));
     assert_eq!(ping(6380).stdout, b"PONG\n");
-    machine.playdead("heal");
+    machine.playdead("heal --no-require-hits");
     assert_eq!(ping(6379).stdout, b"PONG\n");
 }
 
@@ -213,7 +213,7 @@ fn a_cluster_of_containers_is_cut_by_name(engine: &str) {
     };
     probe(at[1], "dead-host");
     probe(at[0], "alive");
-    machine.playdead("--container agent heal");
+    machine.playdead("--container agent heal --no-require-hits");
     probe(at[1], "alive");
     let client = "--inside -- etcdctl --endpoints etcd2:2379,etcd3:2379 --command-timeout 60s";
     // A put may finish before etcdctl has dialled etcd2.
@@ -231,7 +231,7 @@ fn a_cluster_of_containers_is_cut_by_name(engine: &str) {
     until("etcd1 without a quorum", &alone, || own_views(&machine, &file));
     for name in ["etcd1", "etcd2", "etcd3"] {
         assert!(machine.playdead(&format!("--container {name} status")).contains("split"));
-        machine.playdead(&format!("--container {name} heal split"));
+        machine.playdead(&format!("--container {name} heal --no-require-hits split"));
     }
     until("whole again", &whole, || own_views(&machine, &file));
     a_compose_project_is_a_cluster(&machine);
@@ -246,7 +246,7 @@ fn a_compose_project_is_a_cluster(machine: &Machine) {
     assert!(seen.contains("quorum through member1, member2, member3"), "{seen}");
     machine.playdead(&format!("partition --isolate member2 --compose {project} --name split"));
     assert!(machine.playdead("--container etcd2 status").contains("split"));
-    machine.playdead(&format!("heal --compose {project}"));
+    machine.playdead(&format!("heal --no-require-hits --compose {project}"));
     machine.refuses("quorum --compose /run", 1, &["no running services found for a Docker Compose project in /run"]);
 }
 
@@ -269,7 +269,7 @@ fn a_container_is_called_by_its_name_or_id_and_whatever_is_unclear_is_told() {
         let id = machine.done(&format!("{engine} inspect --format {{{{.Id}}}} both"));
         for known in [engine, &id, &id[..12]] {
             machine.playdead(&format!("--container {known} dead-host 192.0.2.1 --name x"));
-            machine.playdead(&format!("--container {known} heal x"));
+            machine.playdead(&format!("--container {known} heal --no-require-hits x"));
         }
         a_restarted_container_has_no_fault(&machine, engine);
         let whole = format!("{engine}-whole");
@@ -277,7 +277,7 @@ fn a_container_is_called_by_its_name_or_id_and_whatever_is_unclear_is_told() {
         let fault = format!("--container {whole} dead-host 192.0.2.1 --name x");
         machine.refuses(&fault, 2, &["uses the host network", "--allow-host-network"]);
         machine.playdead(&format!("{fault} --allow-host-network"));
-        machine.playdead(&format!("--container {whole} heal x"));
+        machine.playdead(&format!("--container {whole} heal --no-require-hits x"));
     }
     machine.refuses("--container both status", 1, &["is ambiguous", "use the ID", "(docker)", "(podman)"]);
     machine.done("podman stop -t 0 both");
@@ -356,7 +356,7 @@ fn a_restarted_container_has_no_fault(machine: &Machine, name: &str) {
     machine.done(&format!("{name} restart -t 0 {name}"));
     assert_eq!(status(), "nothing is active");
     machine.refuses(&format!("--container {name} renew leased --for 1m"), 1, &["leased"]);
-    let healed = machine.playdead(&format!("--container {name} heal leased held"));
+    let healed = machine.playdead(&format!("--container {name} heal --no-require-hits leased held"));
     assert_eq!(healed, "");
     let ended = held.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr);
@@ -405,6 +405,6 @@ fn a_rootless_container_is_its_users_and_what_is_missing_is_told() {
     machine.refuses("--container mine status", 1, &["\"mine\"", "rootless"]);
     let by_sudo = |line: &str| machine.done(&format!("{} --container mine {line}", machine.playdead_under_sudo()));
     assert!(by_sudo("status").contains("dead-host"));
-    by_sudo("heal x");
+    by_sudo("heal --no-require-hits x");
     assert_eq!(by_sudo("status"), "nothing is active");
 }

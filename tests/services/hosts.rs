@@ -238,7 +238,7 @@ fn what_a_host_prints_does_nothing_to_a_terminal() {
         printf '%s\n' '{"ok":{"text":"","document":{"healed":[{"name":"x","place":"a\u001b[31mb"}]},"notes":["c\u001b[31md"],"code":0}}'
         "#,
     );
-    let output = hosts.run("x", &format!("--nodes {nodes} --node a heal"));
+    let output = hosts.run("x", &format!("--nodes {nodes} --node a heal --no-require-hits"));
     assert!(output.status.success(), "{output:?}");
     let [said, noted] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
     assert_eq!((&*said, &*noted), ("healed x in a\u{fffd}[31mb\n", "playdead: note: a: c\u{fffd}[31md\n"));
@@ -279,7 +279,7 @@ fn a_user_with_sudo_takes_part_and_an_address_that_all_have_is_nobodys() {
         all.map(|peer| if peer.starts_with("fe80:") { "link-local" } else { peer }).collect()
     };
     assert_eq!([peers(0), peers(1)], [["10.97.0.2", "link-local"], ["10.97.0.1", "link-local"]], "{made}");
-    assert!(hosts.done("x", &format!("--nodes {nodes} --node able heal")).contains("healed split"));
+    assert!(hosts.done("x", &format!("--nodes {nodes} --node able heal --no-require-hits")).contains("healed split"));
     assert_eq!(hosts.listed("b"), "");
     hosts.heal(&THREE);
 }
@@ -293,7 +293,8 @@ fn a_controller_needs_no_rights() {
     let output = hosts.run_as_nobody("x", &line);
     assert!(output.status.success(), "{output:?}");
     assert!(THREE.iter().all(|host| !hosts.listed(host).is_empty()));
-    let output = hosts.run_as_nobody("x", &format!("--nodes {nodes} --node a --node b --node c heal"));
+    let output =
+        hosts.run_as_nobody("x", &format!("--nodes {nodes} --node a --node b --node c heal --no-require-hits"));
     assert!(output.status.success(), "{output:?}");
     assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""]);
 }
@@ -347,7 +348,7 @@ fn verbs_are_done_on_the_hosts_of_their_nodes() {
     let unlike = probe("c", "dead-host");
     assert_eq!(unlike.status.code(), Some(3), "{unlike:?}");
     assert!(hosts.done("x", &at("renew gone --for 90s")).contains("renewed gone in b"));
-    let healed = hosts.done("x", &at("heal gone"));
+    let healed = hosts.done("x", &at("heal --no-require-hits gone"));
     assert_eq!(healed, "healed gone in a\nhealed gone in b\n");
     assert!(hosts.connects("a", "c").is_ok() && hosts.connects("b", "c").is_ok());
 
@@ -401,13 +402,13 @@ fn a_host_that_has_no_share_of_what_is_healed_does_not_say_so() {
         hosts.done("x", &format!("--nodes {nodes} {line} --for 60s"));
     }
     let heal = |what: &str| {
-        let output = hosts.run("x", &format!("--nodes {nodes} heal {what}"));
+        let output = hosts.run("x", &format!("--nodes {nodes} heal --no-require-hits {what}"));
         (output.status.code(), stderr_of(&output), String::from_utf8_lossy(&output.stdout).lines().count())
     };
     let mistyped = "playdead: note: no fault named splat, but other faults are active; see `playdead status`\n";
     assert_eq!(heal("splat"), (Some(3), mistyped.into(), 0));
     assert_eq!(heal("split 10.97.0.9"), (Some(0), String::new(), 3));
-    assert_eq!(hosts.done("x", &format!("--nodes {nodes} heal")), "nothing to heal\n");
+    assert_eq!(hosts.done("x", &format!("--nodes {nodes} heal --no-require-hits")), "nothing to heal\n");
 }
 
 #[test]
@@ -447,7 +448,7 @@ fn the_leader_of_a_cluster_on_three_hosts_is_found_and_isolated() {
     let alone = during["views"].as_array().unwrap().iter().find(|view| view["member"] == old.as_str()).unwrap();
     assert_eq!((&alone["live"]["answer"], &alone["able"]["able"]), (&"yes".into(), &false.into()), "{during}");
     let all = "--node a --node b --node c";
-    assert_eq!(hosts.done("x", &format!("--nodes {nodes} {all} heal alone")).lines().count(), 3);
+    assert_eq!(hosts.done("x", &format!("--nodes {nodes} {all} heal --no-require-hits alone")).lines().count(), 3);
     until("whole again", &|seen| through(seen) == 3);
 }
 

@@ -28,7 +28,7 @@ isolates_the_leader() {
 
 heals() {
   step heal
-  ends 0 playdead heal --kube sts/etcd
+  ends 0 playdead heal --no-require-hits --kube sts/etcd
   has_no_faults
   shows '.quorum.through | sort == ["etcd-0", "etcd-1", "etcd-2"]' quorum --kube app=etcd --wait 60s
   serves "${members[@]}"
@@ -79,7 +79,7 @@ peers_by_name() {
   ends 0 on node1 playdead status
   says default/web
   [[ $said != *cni-* ]] || fail "$said"
-  ends 0 playdead heal --pod default/web "${@:2}"
+  ends 0 playdead heal --no-require-hits --pod default/web "${@:2}"
   has_no_faults
 
   eventually put web etcd-client
@@ -87,7 +87,7 @@ peers_by_name() {
   times_out etcd-client
   serves "${members[@]}"
   eventually put etcd-0 etcd-client
-  ends 0 playdead heal --pod default/web "${@:2}"
+  ends 0 playdead heal --no-require-hits --pod default/web "${@:2}"
   eventually put web etcd-client
 
   refused 2 playdead dead-host etcd-client --kube sts/etcd --for 5m
@@ -129,7 +129,7 @@ a_deleted_pod_ends_its_fault() {
   ends 3 playdead dead-host etcd-1 --kube sts/etcd --require-hits -- kubectl delete pod etcd-1
   says "ended early"
   healthy
-  ends 0 on node1 playdead heal --everywhere
+  ends 0 on node1 playdead heal --no-require-hits --everywhere
 }
 
 steps_delete_pods() {
@@ -314,7 +314,7 @@ test_the_daemonset_reaches_pods_on_other_nodes() {
   has_no_faults
   ends 0 in_agent dead-host "$address" --pod default/web
   times_out $remote.etcd
-  ends 0 in_agent heal --pod default/web
+  ends 0 in_agent heal --no-require-hits --pod default/web
 
   step "an unprivileged user on a host without pods"
   run_as tester control
@@ -326,7 +326,7 @@ test_the_daemonset_reaches_pods_on_other_nodes() {
   session_waits_for_a_quorum
   a_held_fault_ends_with_sigkill
   # A remote fault is a lease, which stays listed after it expires.
-  ends 0 playdead heal --kube sts/etcd
+  ends 0 playdead heal --no-require-hits --kube sts/etcd
   has_no_faults
   peers_by_name $remote --kube sts/etcd
 

@@ -43,9 +43,9 @@ test_a_pod_is_a_place_by_its_name() {
   ends 0 playdead status
   says "pod default/db"
   playdead status --json | jq -e '.faults[0] | .pod == "default/db" and (.place | startswith("pid "))'
-  ends 0 playdead heal
+  ends 0 playdead heal --no-require-hits
   says "still active in pod default/db" "--pod default/db"
-  ends 0 playdead heal --nodes /run/nodes.toml
+  ends 0 playdead heal --no-require-hits --nodes /run/nodes.toml
   ends 0 playdead status --pod db
   says "nothing is active"
 
@@ -74,7 +74,7 @@ test_a_pod_is_a_place_by_its_name() {
     ends 0 playdead dead-host 127.0.0.9 --pod default/web
     umount /run/$tasks/k8s.io $state/$tasks/k8s.io/web
     ends 0 playdead probe 127.0.0.9:80 --only connect --timeout 300ms --expect dead-host --pod default/web
-    ends 0 playdead heal --pod default/web
+    ends 0 playdead heal --no-require-hits --pod default/web
   done
   umount /var
   PLAYDEAD=$original

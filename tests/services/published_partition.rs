@@ -71,7 +71,7 @@ fn a_member_that_is_dialed_through_the_host_is_isolated_like_an_unplugged_one() 
     assert!(status.contains("etcd1, etcd2, etcd3, published ports") && !status.contains("STALE"), "{status}");
     let probed = machine.playdead(&format!("probe {compose}"));
     assert!(["172.17.0.1:23801", "172.17.0.1:23802"].iter().all(|port| probed.contains(port)), "{probed}");
-    machine.playdead(&format!("heal {compose}"));
+    machine.playdead(&format!("heal --no-require-hits {compose}"));
     wait_until_healthy();
 
     let steps = "steps = [
@@ -193,7 +193,7 @@ impl Mesh {
         self.playdead("probe");
         assert!(!self.playdead("status").contains("STALE"));
 
-        self.playdead("heal");
+        self.playdead("heal --no-require-hits");
         assert_eq!(ends.each_ref().map(|end| receive(end, DEADLINE)), [Ok(1); 2]);
         self.assert_cut(|_, _| false);
     }
@@ -213,7 +213,7 @@ fn partitions_cut_the_ports_that_docker_proxies() {
     };
     for shape in ["ring", "bridge"] {
         assert_cuts(&json_of(&mesh.machine, &format!("partition --split {shape} {}", mesh.nodes))["cuts"]);
-        mesh.playdead("heal");
+        mesh.playdead("heal --no-require-hits");
     }
 
     let note = |peers: &str| {
@@ -239,7 +239,7 @@ fn partitions_cut_the_ports_that_docker_proxies() {
     assert_eq!(hits(&mut session)["packets"], 0);
     Mesh::connect(&mesh.inside[0], mesh.hosts[0], 1).unwrap_err();
     assert!(hits(&mut session)["packets"].as_u64() > Some(0));
-    session.done(&json!({ "do": "heal", "names": [name] }));
+    session.done(&json!({ "do": "heal", "require-hits": false, "names": [name] }));
 
     let flap = format!("flap partition n0 n1 --down 1s --up 1s --cycles 30 {} --require-hits --privileged", mesh.nodes);
     let script =

@@ -47,7 +47,7 @@ fn the_primary_of_a_redis_replica_that_seems_dead_notices_at_once() {
         replicas(1);
         lab.done(&format!("--node LAB/{place} dead-process agent:6379"));
         replicas(0);
-        lab.done(&format!("--node LAB/{place} heal"));
+        lab.done(&format!("--node LAB/{place} heal --no-require-hits"));
     }
     replicas(1);
     drop(replica);

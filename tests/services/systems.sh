@@ -199,7 +199,7 @@ test_patroni_members_need_the_dcs_and_the_primary() {
   becomes "n1:yes/yes n2:yes/yes n3:yes/yes leader:n[123]"
   [ "$(ip netns exec "$(leader)" psql -h 127.0.0.1 -U postgres -Atc 'select pg_is_in_recovery()')" = f ]
   isolate a-follower
-  playdead heal --nodes nodes.toml
+  playdead heal --no-require-hits --nodes nodes.toml
   becomes "n1:yes/yes n2:yes/yes n3:yes/yes leader:n[123]"
 
   reports() { curl -s "10.0.0.${1#n}:8008/patroni" | jq -en "input | $2"; }
@@ -257,7 +257,7 @@ test_a_patroni_replica_must_replicate() {
   # Patroni's own port stays reachable.
   playdead dead-process "$primary:5432" --node "$replica" --nodes nodes.toml --for 1h
   eventually fails_with "the replica does not stream"
-  playdead heal --nodes nodes.toml
+  playdead heal --no-require-hits --nodes nodes.toml
   is_healthy
   ends 0 scenario "fault = 'dead-process $primary:5432 --node $replica'" "wait.no-quorum = '$replica'"
   is_healthy

@@ -22,7 +22,7 @@ fn a_zookeeper_ensemble_is_asked_by_its_four_letter_word() {
         seen.through().len() == 2 && seen.leader().is_some_and(|leader| leader != cut_off)
     });
     assert_eq!(seen.own(&cut_off), ["yes", "no", "no"], "{}", seen.0);
-    lab.done("--node LAB/etcd1 --node LAB/etcd2 --node LAB/etcd3 heal split");
+    lab.done("--node LAB/etcd1 --node LAB/etcd2 --node LAB/etcd3 heal --no-require-hits split");
     lab.until(&line, "whole again", |seen| seen.through().len() == 3);
 
     ensemble.kill(2);
@@ -44,6 +44,6 @@ fn a_zookeeper_leader_that_seems_dead_is_replaced() {
         let dead = seen.leader().unwrap().to_owned();
         lab.inject_dead_process(&dead, on_its_machine, &[2181, 2888, 3888]);
         lab.until(&quorum, "a new leader", |seen| seen.leader().is_some_and(|leader| leader != dead));
-        lab.done("--node LAB/etcd1 --node LAB/etcd2 --node LAB/etcd3 heal");
+        lab.done("--node LAB/etcd1 --node LAB/etcd2 --node LAB/etcd3 heal --no-require-hits");
     }
 }

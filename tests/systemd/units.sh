@@ -133,7 +133,7 @@ a_fault_on_the_only_published_port_spares_later_containers() {
   eventually get 127.0.0.1:7380
   ends 7 get 127.0.0.1:7379
   ends 7 get '[::1]:7379'
-  ends 0 playdead heal
+  ends 0 playdead heal --no-require-hits
   docker ps --quiet | xargs docker rm --force >/dev/null
   systemctl stop engine runtime
 }

@@ -93,7 +93,7 @@ fn all_entry_points_give_the_same_rules_and_refusals() {
                     let rules = timeless(&rules).replace(":hosts=", ":shares=");
                     assert!(rules.contains(part) && !rules.contains("172.17.0.1"), "{name}, {case:?}: {rules}");
                     assert_eq!(*first_rules.get_or_insert(rules.clone()), rules, "{name}, {case:?}");
-                    stdout_of(&rig.run("heal --nodes local.toml", ""));
+                    stdout_of(&rig.run("heal --no-require-hits --nodes local.toml", ""));
                 }
                 (Err(error), Err(part)) => {
                     assert!(error.contains(part), "{name}, {case:?}: {error}");
@@ -140,7 +140,10 @@ impl Case {
 fn library(case: &Case) -> Outcome {
     let open = |name: &str| Netns::named(name).unwrap();
     let inject = |fault: Fault| {
-        if case.allow_lockout { fault.allow_lockout() } else { fault }.lease(case.lease).inject(&open("a"))
+        if case.allow_lockout { fault.allow_lockout() } else { fault }
+            .lease(case.lease)
+            .require_hits(false)
+            .inject(&open("a"))
     };
     let injected = match case.request {
         Request::Fault(kind, peer, direction) => {
@@ -152,7 +155,7 @@ fn library(case: &Case) -> Outcome {
                 split_groups(groups).into_iter().map(|group| group.into_iter().map(open).collect()).collect();
             let partition = groups.iter().fold(Partition::new(), Partition::group).name("split").lease(case.lease);
             let partition = if one_way { partition.one_way() } else { partition };
-            if case.allow_lockout { partition.allow_lockout() } else { partition }.inject()
+            if case.allow_lockout { partition.allow_lockout() } else { partition }.require_hits(false).inject()
         }
     };
     injected.map(|_active| rulesets()).map_err(|error| {

@@ -9,23 +9,32 @@ use playdead::{Fault, Netns};
 #[testkit::slow_test]
 fn every_ending_needs_hits() {
     for ending in ["drop", "heal", "finish"] {
-        for (strict, test, passes) in [
-            ("0", "empty", true),
-            ("0", "connect", true),
-            ("1", "empty", false),
-            ("1", "connect", true),
-            ("1", "read", true),
+        for (strict, setting, test, passes) in [
+            ("0", "default", "empty", false),
+            ("0", "default", "connect", true),
+            ("0", "default", "read", true),
+            ("0", "off", "empty", true),
+            ("1", "off", "empty", false),
+            ("1", "off", "connect", true),
         ] {
             let output = Command::new("unshare")
                 .args(["--net", "sh", "-c", r#"ip link set lo up && exec "$@""#, "sh"])
                 .arg(std::env::current_exe().unwrap())
                 .args(["--exact", "--ignored", "api::strict::holder"])
-                .envs([("PLAYDEAD_STRICT", strict), ("STRICT_TEST", test), ("STRICT_ENDING", ending)])
+                .envs([
+                    ("PLAYDEAD_STRICT", strict),
+                    ("STRICT_SETTING", setting),
+                    ("STRICT_TEST", test),
+                    ("STRICT_ENDING", ending),
+                ])
                 .output()
                 .unwrap();
             let text = String::from_utf8_lossy(&output.stdout);
             let expected = if passes { "1 passed" } else { "nothing was tested" };
-            assert!(output.status.success() == passes && text.contains(expected), "{strict} {test} {ending}: {text}");
+            assert!(
+                output.status.success() == passes && text.contains(expected),
+                "{strict} {setting} {test} {ending}: {text}"
+            );
         }
     }
 }
@@ -39,7 +48,11 @@ fn holder() {
     let mut idle = TcpStream::connect("127.0.0.1:7000").unwrap();
     let _accepted = listener.accept().unwrap();
 
-    let fault = Fault::dead_process("127.0.0.1:7000").inject(&Netns::current().unwrap()).unwrap();
+    let mut fault = Fault::dead_process("127.0.0.1:7000");
+    if std::env::var("STRICT_SETTING").unwrap() == "off" {
+        fault = fault.require_hits(false);
+    }
+    let fault = fault.inject(&Netns::current().unwrap()).unwrap();
     match test.as_str() {
         "connect" => assert!(TcpStream::connect("127.0.0.1:7000").is_err()),
         "read" => assert_eq!(idle.read(&mut [0]).unwrap(), 0),

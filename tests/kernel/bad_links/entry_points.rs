@@ -18,7 +18,7 @@ fn the_library_delays_packets_and_counts_drops() {
     for invalid in [SlowLink::new(), link.corrupt(101.0), link.reorder(f64::NAN), link.rate(0), link.mtu(1)] {
         assert_eq!(Fault::slow(peer, invalid).inject(&client).unwrap_err().kind(), ErrorKind::Usage, "{invalid:?}");
     }
-    let fault = Fault::slow(peer, link).lease(Duration::from_secs(60)).inject(&client).unwrap();
+    let fault = Fault::slow(peer, link).lease(Duration::from_secs(60)).require_hits(false).inject(&client).unwrap();
     fault.renew(Duration::from_secs(3600)).unwrap();
     let start = Instant::now();
     let _connection = segment.connect(peer);

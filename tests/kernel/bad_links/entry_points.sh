@@ -47,7 +47,7 @@ test_it_stays_in_the_foreground_until_it_is_healed_or_its_time_is_over() {
   ends 0 playdead status
   says "slow delay=50ms,mtu=500" "when process"
   playdead status --json | jq -en 'input.faults[0] | .kind == "slow" and .detail == "delay=50ms,mtu=500" and .held'
-  playdead heal link
+  playdead heal --no-require-hits link
   wait $!
   grep 'link matched .* and dropped 1$' report
   start=$EPOCHREALTIME
@@ -157,7 +157,7 @@ test_a_probe_checks_the_delay_and_admits_what_it_cannot_check() {
   playdead dead-host 10.0.0.254 --netns n1 --proto ip
   ends 1 playdead $slow --name link --privileged -- playdead probe --fault link --timeout 100ms
   says "did not reply"
-  playdead heal --netns n1
+  playdead heal --no-require-hits --netns n1
   # A probe from this namespace bypasses the rules in n2.
   ends 3 playdead slow 10.0.0.1 --delay 1m --netns n2 --privileged -- playdead probe --from /proc/self/ns/net
   says "NOT as expected: 10.0.0.1:9 replied in"

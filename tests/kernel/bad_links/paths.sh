@@ -206,7 +206,7 @@ test_a_refusal_for_a_client_on_a_bridge_takes_a_slow_round_trip() {
   for protocol in tcp udp; do
     for address in 10.0.0.2 fd00::2; do is_refused ECONNREFUSED 100 $protocol $address; done
   done
-  ends 0 playdead --netns client heal dead
+  ends 0 playdead --netns client heal --no-require-hits dead
   ends 0 playdead --netns client unreachable 10.0.0.2
   is_refused EHOSTUNREACH 100 tcp 10.0.0.2
 }
@@ -222,7 +222,7 @@ test_a_dead_process_closes_its_connections_over_a_slow_link() {
             exec 3<>/dev/tcp/$0/7; echo >&3; read -ru3
             $PLAYDEAD dead-process $0:7 --name dead
             timeout $DEADLINE cat <&3' $address
-    ends 0 playdead --netns client heal dead
+    ends 0 playdead --netns client heal --no-require-hits dead
     release
   done
 }

@@ -219,7 +219,7 @@ test_healing_releases_the_queued_packets_in_order() {
     traffic client datagrams ${case%/*} 200 >/run/replies &
     eventually grep -q sent /run/replies
     [ "$(wc -l </run/replies)" = 1 ]
-    playdead --netns client heal
+    playdead --netns client heal --no-require-hits
     wait $holder
     eventually sh -c '{ echo sent; seq 0 199; } | cmp - /run/replies'
     rm /run/replies
@@ -274,7 +274,7 @@ test_traffic_bypasses_a_stopped_holder_and_the_test_cannot_pass() {
   kill -STOP $holder
   eventually sh -c '$PLAYDEAD --netns client status | grep suspended'
   sleep 0.1
-  playdead --netns client heal
+  playdead --netns client heal --no-require-hits
   code=0
   wait $holder || code=$?
   [ $code = 3 ]

@@ -46,7 +46,7 @@ fn several_faults_are_healed_in_any_order_and_each_alone() {
             };
             port("a", Expect::DeadProcess, &targets());
             port("b", Expect::DeadHost, &other_port());
-            segment.playdead(At::Client, &format!("heal {}", faults[index].0));
+            segment.playdead(At::Client, &format!("heal --no-require-hits {}", faults[index].0));
             left.retain(|name| *name != faults[index].0);
             let status = segment.status(At::Client);
             let names: Vec<_> = status.iter().map(|fault| fault["name"].as_str().unwrap()).collect();
@@ -68,7 +68,7 @@ fn applied_twice_and_healed_once_nothing_is_left() {
             segment.playdead(at, line);
             assert_eq!(timeless(&segment.listed(at)), once, "{line} at {at:?}");
             segment.heal(at);
-            assert!(segment.playdead(at, "heal").contains("nothing to heal"));
+            assert!(segment.playdead(at, "heal --no-require-hits").contains("nothing to heal"));
         }
     }
 }
@@ -188,7 +188,7 @@ fn fifty_identical_faults_at_once_are_one_fault_and_all_heal() {
     let at = At::Client;
     in_parallel(50, |_| segment.run(at, DEAD_HOST));
     assert_eq!(segment.status(at).len(), 1);
-    in_parallel(20, |_| segment.run(at, "heal"));
+    in_parallel(20, |_| segment.run(at, "heal --no-require-hits"));
     assert_eq!(segment.listed(at), "");
 }
 
@@ -222,9 +222,9 @@ fn fifty_namespaces_by_fifty_playdeads_and_by_one() {
     let status = many.everywhere("status --json");
     let status: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap();
     assert_eq!(status["faults"].as_array().unwrap().len(), 50);
-    in_parallel(50, |i| one(i, "heal n"));
+    in_parallel(50, |i| one(i, "heal --no-require-hits n"));
     in_parallel(1, |_| many.everywhere("dead-host 10.1.0.1 --name n"));
-    let healed = many.everywhere("heal");
+    let healed = many.everywhere("heal --no-require-hits");
     assert_eq!(String::from_utf8_lossy(&healed.stdout).lines().count(), 50, "{healed:?}");
 }
 

@@ -61,7 +61,7 @@ fn fifty_distinct_faults_at_once_are_all_told_and_all_there() {
         assert_eq!(succeeded(&applied), 50, "round {round}: {applied:?}");
         let (told, there) = (status_names(&segment), there(&segment, TABLES));
         assert_eq!((told.len(), &told), (50, &there));
-        let healed = at_once((0..50).map(|i| command(&segment, &format!("heal n{i}"))).collect());
+        let healed = at_once((0..50).map(|i| command(&segment, &format!("heal --no-require-hits n{i}"))).collect());
         assert_eq!(succeeded(&healed), 50, "{healed:?}");
         assert!(healed.iter().all(|output| stdout_of(output).starts_with("healed n")), "{healed:?}");
         assert_eq!(segment.listed(At::Client), "");
@@ -167,7 +167,7 @@ fn work(segment: &Segment, worker: usize, rounds: u32, may_be_gone: bool, count:
             assert!(may_be_gone && refusal(&renewed).contains("no fault named"), "{renewed:?}");
             count.gone.fetch_add(1, Ordering::Relaxed);
         }
-        let healed = run(&format!("heal {name}"));
+        let healed = run(&format!("heal --no-require-hits {name}"));
         // What is gone already has no name any more, and others are there.
         let is_gone = may_be_gone && healed.status.code() == Some(3);
         let expected = format!("healed {name} in {}\n", segment.name(At::Client));
@@ -232,7 +232,7 @@ fn beside_somebody_who_commits_transactions_of_his_own_nothing_fails() {
         assert_eq!(status_names(&segment).len(), round as usize + 1);
     }
     other.while_stopped(|| assert_eq!(status_names(&segment), there(&segment, TABLES)));
-    segment.playdead(At::Client, "heal");
+    segment.playdead(At::Client, "heal --no-require-hits");
     assert!(status_names(&segment).is_empty());
     drop(other);
     println!("beside another program's transactions: {done}");

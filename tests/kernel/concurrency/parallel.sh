@@ -11,14 +11,14 @@ test_heals_of_everything_beside_applies_everywhere_all_succeed_and_the_last_leav
       "$PLAYDEAD" --netns "$namespace" dead-host "10.1.0.$i" --name "n$i" &
       pids+=($!)
     done
-    "$PLAYDEAD" heal --everywhere &
+    "$PLAYDEAD" heal --no-require-hits --everywhere &
     pids+=($!)
     "$PLAYDEAD" status --json >/run/netns/status &
     pids+=($!)
   done
   for pid in "${pids[@]}"; do wait "$pid"; done
 
-  playdead heal --everywhere
+  playdead heal --no-require-hits --everywhere
   for namespace in one two; do
     prints_nothing ip netns exec "$namespace" nft list tables
   done

@@ -179,7 +179,7 @@ fn of_partitions_of_one_name_at_once_one_is_in_force_whole_and_the_others_have_c
         for output in outputs.iter().filter(|output| !output.status.success()) {
             assert!(String::from_utf8_lossy(&output.stderr).contains("nothing was changed"), "{output:?}");
         }
-        nodes.run("heal");
+        nodes.run("heal --no-require-hits");
         assert_eq!(PLACES.map(|at| segment.listed(at)), ["", "", ""]);
     }
 }
@@ -197,7 +197,7 @@ fn what_is_undone_takes_nobody_elses_partition_with_it() {
         assert!(fine.status.success(), "{fine:?}");
         assert!(!cannot_tell.status.success(), "{cannot_tell:?}");
         assert_eq!(cut(&segment), [2, 1, 1], "{cannot_tell:?}");
-        nodes.run("heal");
+        nodes.run("heal --no-require-hits");
     }
 }
 
@@ -223,10 +223,10 @@ fn a_file_of_nodes_limits_what_is_healed_and_shown_to_them() {
     let shown = String::from_utf8_lossy(&shown.stdout).into_owned();
     assert!(shown.contains("inside") && !shown.contains("outside"), "{shown}");
     assert_eq!(nodes.run("renew outside --for 2h").status.code(), Some(1));
-    assert!(nodes.run("heal").status.success());
+    assert!(nodes.run("heal --no-require-hits").status.success());
     assert_eq!(segment.listed(At::Client), "");
     assert_eq!(segment.status(At::Peer)[0]["name"], "outside");
-    let missing = playdead().args(["--nodes", "/nonexistent", "heal"]).output().unwrap();
+    let missing = playdead().args(["--nodes", "/nonexistent", "heal", "--no-require-hits"]).output().unwrap();
     assert_eq!(missing.status.code(), Some(2), "{missing:?}");
     assert_eq!(segment.status(At::Peer)[0]["name"], "outside");
     segment.heal(At::Peer);
@@ -245,6 +245,6 @@ fn without_room_for_threads_a_partition_is_made_or_refused_and_ends() {
         assert_ne!(output.status.code(), Some(137), "it hung with {kib} KiB: {output:?}");
         let expected = if output.status.success() { [2, 1, 1] } else { [0; 3] };
         assert_eq!(cut(&segment), expected, "{output:?}");
-        nodes.run("heal");
+        nodes.run("heal --no-require-hits");
     }
 }

@@ -32,7 +32,8 @@ fn a_session_restarts_its_own_fault_unless_it_is_separate() {
 fn the_library_injects_identical_faults() {
     let segment = Segment::new();
     let (_server, client) = (segment.serve(), Netns::named(&segment.name(At::Client)).unwrap());
-    let [first, second] = [(); 2].map(|()| Fault::dead_process(targets()[0].to_string()).inject(&client).unwrap());
+    let [first, second] =
+        [(); 2].map(|()| Fault::dead_process(targets()[0].to_string()).require_hits(false).inject(&client).unwrap());
     assert_eq!(second.name(), format!("{}-2", first.name()));
     for fault in [first, second] {
         segment.assert_connect_is_refused(targets()[0]);

@@ -311,6 +311,6 @@ test_identical_remote_faults_overlap_and_may_start_at_the_same_time() {
       ends 0 playdead $fault --nodes nodes.toml --for 1m
       has_suffixes 1
     done
-    playdead heal --nodes nodes.toml
+    playdead heal --no-require-hits --nodes nodes.toml
   done
 }

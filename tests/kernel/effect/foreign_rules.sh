@@ -60,12 +60,12 @@ a_client_sees_the_failure_beside() {
   local scope='--scope pid:$PPID'
   for place in '--netns n1' '--netns n2' "--netns n1 $scope"; do
     sees "$refused" "playdead dead-process $peers $place"
-    playdead heal --netns n1 --netns n2
+    playdead heal --no-require-hits --netns n1 --netns n2
   done
   sees "$refused" "PLAYDEAD_KERNEL_LACKS=all playdead dead-process $peers --netns n1"
-  playdead heal --netns n1
+  playdead heal --no-require-hits --netns n1
   sees 'silence silence silence' "playdead dead-host $peers --netns n1 $scope"
-  playdead heal --netns n1
+  playdead heal --no-require-hits --netns n1
   ip netns exec n1 nft list table inet other | not grep 'counter packets [1-9]'
 }
 

@@ -77,7 +77,7 @@ test_different_servers_on_one_host_fail_together_with_a_note() {
   ends 0 playdead dead-host db --nodes nodes.toml --for 1m
   says 'node db shares its address with store'
   not ping -qc1 -W0.3 10.0.0.1
-  playdead heal --netns n1
+  playdead heal --no-require-hits --netns n1
 }
 
 # tier: slow
@@ -123,13 +123,13 @@ test_overlapping_faults_on_different_processes_all_hold() {
   hears_nothing b a
   hears_nothing b c
   hears c a udp dial
-  playdead heal
+  playdead heal --no-require-hits
 
   playdead hung-process 127.0.0.1:7010 --name first
   playdead hush 127.0.0.1:7020 --name second
   hears_nothing c a
   hears c b stream reply dial udp
-  playdead heal
+  playdead heal --no-require-hits
 }
 
 test_a_fault_without_a_holder_keeps_its_cgroup_until_it_is_healed() {
@@ -137,11 +137,11 @@ test_a_fault_without_a_holder_keeps_its_cgroup_until_it_is_healed() {
   before=$(cgroup_of a)
   playdead dead-process 127.0.0.1:7010 --name first
   playdead dead-process 127.0.0.1:7030 --name second
-  playdead heal second
+  playdead heal --no-require-hits second
   [ "$(cgroup_of c)" = "$before" ]
   hears_nothing b a
   ends 0 playdead probe
-  playdead heal first
+  playdead heal --no-require-hits first
   [ "$(cgroup_of a)" = "$before" ]
 }
 
@@ -154,7 +154,7 @@ test_a_held_fault_leaves_the_cgroup_to_a_fault_without_a_holder() {
   hears_nothing b a
   release 0
   [[ $(cgroup_of a) == *playdead-scope-pid-* ]]
-  playdead heal lasting
+  playdead heal --no-require-hits lasting
   [ "$(cgroup_of a)" = "$before" ]
 }
 
@@ -168,7 +168,7 @@ test_a_dry_run_and_a_refused_fault_move_nothing() {
   playdead dead-host 10.9.9.9 --name taken
   ends 1 playdead dead-process 127.0.0.1:7010 --name taken
   [ "$(cgroup_of a)" = "$before" ]
-  playdead heal
+  playdead heal --no-require-hits
 }
 
 # tier: slow
@@ -250,7 +250,7 @@ sys.exit("a reply has passed" if select.select([datagram], [], [], 0)[0] else 0)
   done
   touch replaced
   wait $client
-  playdead heal
+  playdead heal --no-require-hits
 }
 
 # tier: slow
@@ -289,7 +289,7 @@ test_replacing_a_fault_puts_back_a_server_that_only_it_had_moved() {
   [ "$(cgroup_of a)" != "$before" ]
   playdead dead-host 10.9.9.9 --name db --replace
   [ "$(cgroup_of a)" = "$before" ]
-  playdead heal
+  playdead heal --no-require-hits
 }
 
 # tier: slow

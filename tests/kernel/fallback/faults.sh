@@ -22,7 +22,7 @@ test_a_dead_host_is_as_silent_as_an_unplugged_one() {
   for place in "${PLACES[@]}"; do
     sees "$real" "playdead $place dead-host 10.0.0.2 fd00::2"
     ends 0 playdead $place probe --from n1
-    ends 0 playdead $place heal
+    ends 0 playdead $place heal --no-require-hits
     ip -n n1 neigh flush all
   done
   ends 0 playdead --netns n1 dead-host 10.0.0.2
@@ -37,7 +37,7 @@ test_a_dead_process_looks_like_a_killed_one() {
   for place in "${PLACES[@]}"; do
     sees "$real" "playdead $place dead-process 10.0.0.2:7000 [fd00::2]:7000"
     ends 0 playdead $place probe --from n1
-    ends 0 playdead $place heal
+    ends 0 playdead $place heal --no-require-hits
   done
   # The server must not keep a connection whose client has seen it close.
   exec 3<>/dev/tcp/10.0.0.2/7000
@@ -55,7 +55,7 @@ test_a_hung_process_looks_like_a_stopped_one() {
   signal CONT 2
   for place in "${PLACES[@]}"; do
     sees "$real" "playdead $place hung-process 10.0.0.2:7000 [fd00::2]:7000"
-    ends 0 playdead $place heal
+    ends 0 playdead $place heal --no-require-hits
   done
 }
 
@@ -65,14 +65,14 @@ test_hush_hides_a_killed_process() {
     serve
     sees 'silence silence silence' "playdead $place hush 10.0.0.2:7000 [fd00::2]:7000; $KILL_SERVER"
     ends 0 playdead $place probe --from n1
-    ends 0 playdead $place heal
+    ends 0 playdead $place heal --no-require-hits
   done
 }
 
 test_unreachable_and_rebooted_reject_without_send_errors() {
   serve
   sees 'ECONNRESET connected echo' 'playdead --netns n1 rebooted 10.0.0.2 fd00::2'
-  ends 0 playdead --netns n1 heal
+  ends 0 playdead --netns n1 heal --no-require-hits
   ends 0 playdead --netns n1 unreachable 10.0.0.2 fd00::2
   ends 0 playdead --netns n1 probe
 }
@@ -95,7 +95,7 @@ test_a_partition_cuts_local_and_remote_nodes() {
   nodes 2
   sees 'silence silence silence' 'playdead partition --nodes nodes.toml n1 n2'
   ends 0 playdead --nodes nodes.toml probe
-  ends 0 playdead --nodes nodes.toml heal
+  ends 0 playdead --nodes nodes.toml heal --no-require-hits
   for i in 1 2; do echo "nodes.n$i = { via = 'ip netns exec n$i' }"; done >remote.toml
   ends 1 playdead --nodes remote.toml --node n1 dead-host 10.0.0.2 --privileged -- \
     ip netns exec n1 ping -qc1 -W1 10.0.0.2
@@ -112,7 +112,7 @@ test_a_held_fault_outlasts_its_lease_and_ends_with_its_holder() {
   "$PLAYDEAD" --netns n1 dead-host 10.0.0.2 --hold --name held &
   eventually status_is ".[0] | .held and .holder_pid == $!"
   ends 1 playdead --netns n1 renew held --for 1h
-  ends 0 playdead --netns n1 heal
+  ends 0 playdead --netns n1 heal --no-require-hits
   wait $!
   has_no_tables
 
@@ -121,7 +121,7 @@ test_a_held_fault_outlasts_its_lease_and_ends_with_its_holder() {
   kill -KILL $!
   eventually reachable
   status_is '.[0] | (.held or .active) == false'
-  ends 0 playdead --netns n1 heal
+  ends 0 playdead --netns n1 heal --no-require-hits
   has_no_tables
 }
 
@@ -137,7 +137,7 @@ test_a_session_can_repeat_its_fault_and_leaves_none_behind() {
     sleep infinity
   ) &
   eventually status_is '.[0].held'
-  ends 0 playdead --netns n1 heal
+  ends 0 playdead --netns n1 heal --no-require-hits
   has_no_tables
 }
 
@@ -157,7 +157,7 @@ test_a_flap_outlasts_its_lease_and_ends_with_its_holder() {
   ends 1 ip netns exec n1 ping -q -i0.2 -c1 -w5 10.0.0.2
   kill -KILL $!
   eventually reachable
-  ends 0 playdead --netns n1 heal
+  ends 0 playdead --netns n1 heal --no-require-hits
   ends 0 playdead --netns n1 flap dead-host 10.0.0.2 --down 100ms --up 100ms --cycles 3
   has_no_tables
 }
@@ -197,7 +197,7 @@ test_a_kernel_without_optional_modules_uses_the_ip_stack_only() {
   serve
   for place in n1 n2; do
     sees 'eof ECONNREFUSED ECONNREFUSED' "playdead --netns $place dead-process 10.0.0.2:7000 [fd00::2]:7000"
-    ends 0 playdead --netns $place heal
+    ends 0 playdead --netns $place heal --no-require-hits
   done
   sees 'silence silence silence' 'playdead --netns n1 dead-host 10.0.0.2 fd00::2'
   [ "$(ip netns exec n1 nft list tables | cut -d' ' -f2)" = inet ]
@@ -218,15 +218,15 @@ test_a_managed_node_without_fib_and_dup_shows_the_real_failures() {
   for place in "${PLACES[@]}"; do
     sees "$killed" "playdead $place dead-process 10.0.0.2:7000 [fd00::2]:7000"
     ends 0 playdead $place probe --from n1
-    ends 0 playdead $place heal
+    ends 0 playdead $place heal --no-require-hits
     sees "$stopped" "playdead $place hung-process 10.0.0.2:7000 [fd00::2]:7000"
-    ends 0 playdead $place heal
+    ends 0 playdead $place heal --no-require-hits
     sees 'ECONNRESET connected echo' "playdead $place rebooted 10.0.0.2 fd00::2"
-    ends 0 playdead $place heal
+    ends 0 playdead $place heal --no-require-hits
     for kind in unreachable dead-host; do
       ends 0 playdead $place $kind 10.0.0.2 fd00::2
       ends 0 playdead $place probe --from n1
-      ends 0 playdead $place heal
+      ends 0 playdead $place heal --no-require-hits
     done
     ip -n n1 neigh flush all
   done
@@ -238,10 +238,10 @@ test_a_managed_node_without_fib_and_dup_still_tells_its_own_traffic_from_that_of
   serve
   ends 0 playdead --netns n2 dead-host 10.0.0.2 --direction to
   ends 1 reachable
-  ends 0 playdead --netns n2 heal
+  ends 0 playdead --netns n2 heal --no-require-hits
   ends 0 playdead --netns n2 unreachable 10.0.0.2
   ends 0 ip netns exec n2 ping -c1 -W30 10.0.0.2
-  ends 0 playdead --netns n2 heal
+  ends 0 playdead --netns n2 heal --no-require-hits
   ends 1 playdead --netns n1 lossy 10.0.0.2 --percent 100 --direction from --privileged -- \
     ip netns exec n1 ping -c1 -W1 10.0.0.2
 
@@ -254,7 +254,7 @@ test_a_managed_node_without_fib_and_dup_still_tells_its_own_traffic_from_that_of
   ip -n n2 link set late up
   ends 1 ip netns exec n1 bash -c ': </dev/tcp/10.1.0.2/7000'
   says 'Connection refused'
-  ends 0 playdead --netns n1 heal
+  ends 0 playdead --netns n1 heal --no-require-hits
 
   ip -n n1 neigh flush all
   ends 0 playdead --netns n1 slow 10.0.0.2 --delay 50ms --privileged -- ip netns exec n1 ping -c1 10.0.0.2

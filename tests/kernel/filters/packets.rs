@@ -87,7 +87,7 @@ fn a_prefix_does_not_mean_who_is_in_it_himself() {
         };
         assert_met(expect, &seen);
         assert_met(Expect::Alive, &segment.probe_responsive(&own));
-        segment.playdead(At::Client, "heal 10.99.0.0/24 fd99::/64");
+        segment.playdead(At::Client, "heal --no-require-hits 10.99.0.0/24 fd99::/64");
         assert_eq!(segment.listed(At::Client), "", "{line}");
     }
 }

@@ -59,7 +59,7 @@ test_a_port_on_every_host_is_listed_probed_and_healed_as_typed() {
   ends 2 playdead probe --netns n1 10.0.0.3:53 --fault dns
   says "excluded from fault dns by --except"
   sees n1 echo 10.0.0.3:53
-  ends 0 playdead heal --netns n1 0.0.0.0/0:53 [::/0]:50-70
+  ends 0 playdead heal --no-require-hits --netns n1 0.0.0.0/0:53 [::/0]:50-70
   says "healed dns"
   ends 2 playdead dead-host 0.0.0.0/0
   says "such as 0.0.0.0/0:53"
@@ -84,7 +84,7 @@ test_an_excepted_host_of_a_prefix_works_and_the_others_are_dead() {
   ip -n n1 ntable change name arp_cache dev eth0 retrans 100
   ip -n n1 ntable change name ndisc_cache dev eth0 retrans 100
   sees n1 EHOSTUNREACH 10.0.0.2:80 [fd00::2]:80
-  ends 0 playdead heal --netns n1 10.0.0.0/24 fd00::/64
+  ends 0 playdead heal --no-require-hits --netns n1 10.0.0.0/24 fd00::/64
   says healed
 }
 
@@ -181,7 +181,7 @@ END
     says "1 open connection closed"
     sees n1 echo 10.0.0.2:22
     sees n1 ECONNREFUSED 10.0.0.2:53
-    playdead heal --netns $target
+    playdead heal --no-require-hits --netns $target
   done
 }
 

@@ -92,7 +92,7 @@ fn a_partitioned_gateway_forwards_nothing_to_or_from_the_other_side() {
     let segment = Segment::routed();
     let flows = flows(&segment);
     let [client, router] = [At::Client, At::Router].map(|at| Netns::named(&segment.name(at)).unwrap());
-    let _fault = Partition::new().group([&client]).group([&router]).inject().unwrap();
+    let _fault = Partition::new().group([&client]).group([&router]).require_hits(false).inject().unwrap();
     assert_eq!(delivered(&flows), CUT);
 }
 

@@ -10,7 +10,7 @@ test_a_dead_machine_bridges_nothing() {
   eventually ip netns exec n1 ping -c1 -W1 10.0.0.2
   playdead dead-host 10.0.0.254
   ends 1 ip netns exec n1 ping -c1 -W0.3 10.0.0.2
-  playdead heal
+  playdead heal --no-require-hits
   eventually ip netns exec n1 ping -c1 -W1 10.0.0.2
 }
 

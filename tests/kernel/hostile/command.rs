@@ -325,7 +325,7 @@ fn by_sudo_a_file_that_is_found_can_do_what_its_user_can() {
     for line in ["status", "heal", "doctor", "dead-host 10.99.0.2 --for 1s", "session"] {
         user.sudo(&line.split(' ').collect::<Vec<_>>());
     }
-    user.sudo(&["heal"]);
+    user.sudo(&["heal", "--no-require-hits"]);
     assert_eq!([who("check"), who("pause"), who("via")], ["", "", ""]);
     let refused = user.sudo(&["dead-host", "b", "--for", "1s"]);
     assert!(!refused.status.success() && who("via") == format!("{}\n", user.name), "{refused:?}");

@@ -37,7 +37,7 @@ fn only_tables_with_the_marker_are_ours_and_their_comments_are_printed_plainly()
     }
     let [text, _] = both(&segment, "status");
     assert_eq!(text.matches("UNRECOGNIZED").count(), 4, "{text}");
-    segment.playdead(At::Client, "heal");
+    segment.playdead(At::Client, "heal --no-require-hits");
     assert_eq!(segment.listed(At::Client), foreign);
 }
 

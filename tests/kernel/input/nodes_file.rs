@@ -54,20 +54,20 @@ fn a_file_that_is_found_names_nodes_and_not_where_to_act() {
     segment.assert_connect_is_silent(At::Client, targets()[0]);
     assert!(segment.listed(At::Peer).is_empty());
     assert!(project.said("status").contains("far"));
-    project.said("heal");
+    project.said("heal --no-require-hits");
     segment.connect(targets()[0]);
     assert!(segment.listed(At::Client).is_empty());
     // A place that is named is found by it.
     project.said("dead-host near --node far --name x");
     segment.assert_connect_is_silent(At::Peer, targets()[0]);
     assert!(segment.listed(At::Client).is_empty());
-    project.said("heal --node far");
+    project.said("heal --no-require-hits --node far");
     // A partition is between its nodes; `heal` acts here, and names the rest.
     project.said("partition near far --name split");
     segment.assert_connect_is_silent(At::Peer, targets()[0]);
-    let healed = project.said("heal");
+    let healed = project.said("heal --no-require-hits");
     assert!(healed.contains(&segment.name(At::Peer)) && !segment.listed(At::Peer).is_empty(), "{healed}");
-    project.said("heal --node far");
+    project.said("heal --no-require-hits --node far");
     segment.connect(targets()[0]);
 }
 

@@ -71,7 +71,7 @@ fn the_command_line_injects_probes_and_heals_each_input() {
         stdout_of(&run(&segment, &["-v", "--json", "dead-process", input, "--proto", "TCP"], b""));
         assert_active(&segment, peers);
         assert_probed(&stdout_of(&run(&segment, &["probe", input, "--only", "CONNECT", "--brief"], b"")), peers);
-        stdout_of(&run(&segment, &["heal", input], b""));
+        stdout_of(&run(&segment, &["heal", "--no-require-hits", input], b""));
         assert_eq!(segment.listed(At::Client), "", "{input}");
     }
 }
@@ -82,7 +82,7 @@ fn a_peers_file_takes_each_input() {
     for (input, peers) in INPUTS {
         stdout_of(&run(&segment, &["dead-process", "--peers-from", "-"], format!("{input} # db\n").as_bytes()));
         assert_active(&segment, peers);
-        segment.playdead(At::Client, "heal");
+        segment.playdead(At::Client, "heal --no-require-hits");
     }
 }
 
@@ -95,7 +95,10 @@ fn a_session_injects_probes_and_heals_each_input() {
         assert_active(&segment, peers);
         let probe = request(&segment, &json!({ "do": "probe", "peers": input, "only": "Connect", "brief": true }));
         assert_probed(probe["ok"]["text"].as_str().unwrap(), peers);
-        assert_eq!(request(&segment, &json!({ "do": "heal", "names": [input] }))["ok"]["code"], 0);
+        assert_eq!(
+            request(&segment, &json!({ "do": "heal", "require-hits": false, "names": [input] }))["ok"]["code"],
+            0
+        );
         assert_eq!(segment.listed(At::Client), "", "{input}");
     }
 }
@@ -106,7 +109,7 @@ fn the_library_injects_each_input() {
     let netns = Netns::named(&segment.name(At::Client)).unwrap();
     for (input, peers) in INPUTS {
         let fault = Fault::dead_process(input);
-        let injected = fault.inject(&netns).unwrap();
+        let injected = fault.clone().require_hits(false).inject(&netns).unwrap();
         assert!(!format!("{fault:?} {injected:?}").contains(PASSWORD));
         assert_active(&segment, peers);
     }
@@ -134,7 +137,7 @@ fn healing_a_url_leaves_the_other_services_of_its_host_broken() {
     let segment = Segment::new();
     segment.playdead(At::Client, "dead-host redis://10.99.0.2");
     segment.playdead(At::Client, "dead-host postgres://10.99.0.2");
-    segment.playdead(At::Client, "heal redis://10.99.0.2");
+    segment.playdead(At::Client, "heal --no-require-hits redis://10.99.0.2");
     assert_eq!(segment.status(At::Client).len(), 1);
     assert_active(&segment, &["10.99.0.2:5432"]);
 }
@@ -209,8 +212,8 @@ fn a_session_error_gives_the_reason_and_no_password() {
         (inject("for", json!("1,500ms")), "the comma is ambiguous"),
         (inject("for", json!("")), "invalid duration"),
         (json!("redis://:s3cret@db1"), "expected a JSON object"),
-        (json!({ "do": "heal", "names": "" }), "empty"),
-        (json!({ "do": "heal", "names": ["redis://:s3cret@db1:0"] }), "invalid port"),
+        (json!({ "do": "heal", "require-hits": false, "names": "" }), "empty"),
+        (json!({ "do": "heal", "require-hits": false, "names": ["redis://:s3cret@db1:0"] }), "invalid port"),
         (json!({ "do": "probe", "peers": [], "expect": "dead-host" }), "expect needs peers"),
         (json!({ "do": "probe", "peers": ["10.99.0.2:1"], "timeout": "0ms" }), "too short"),
     ] {

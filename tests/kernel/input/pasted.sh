@@ -16,7 +16,7 @@ set_up() {
     got=$("$PLAYDEAD" status --json --netns "$1" | jq -r "[.faults[] | $2] | sort | join(\" \")")
     [ "$got" = "$3" ] || fail "$2 is $got instead of $3"
   }
-  heal() { "$PLAYDEAD" heal --everywhere >/dev/null; }
+  heal() { "$PLAYDEAD" heal --no-require-hits --everywhere >/dev/null; }
 }
 
 # tier: slow
@@ -57,7 +57,7 @@ test_a_list_of_nodes_or_pids_selects_each_target() {
     shows n1 .name x
     shows n2 .name x
     shows n3 .name ''
-    ends 0 playdead heal --nodes $file --node n1,n2
+    ends 0 playdead heal --no-require-hits --nodes $file --node n1,n2
     shows n1 .name ''
     shows n2 .name ''
   done
@@ -132,13 +132,13 @@ test_heal_takes_a_host_name_with_a_trailing_dot() {
   set_up
   for peer in n2. n2.:80; do
     ends 0 playdead dead-host $peer --nodes nodes.toml --node n1
-    ends 3 playdead heal n2.:81 n. --netns n1
-    ends 0 playdead heal $peer --netns n1
+    ends 3 playdead heal --no-require-hits n2.:81 n. --netns n1
+    ends 0 playdead heal --no-require-hits $peer --netns n1
     says healed
   done
   ends 0 playdead dead-host 10.0.0.8 --netns n1 --name a.
   ends 0 playdead dead-host 10.0.0.9 --netns n1 --name a
-  ends 0 playdead heal a. --netns n1
+  ends 0 playdead heal --no-require-hits a. --netns n1
   shows n1 .name a
 }
 
@@ -151,11 +151,11 @@ test_the_shortest_wait_does_not_limit_reading_the_rules() {
   done
   for names in x 10.0.0.9 ''; do
     ends 0 playdead dead-host 10.0.0.9 --name x "${targets[@]}"
-    ends 0 playdead heal $names --everywhere --wait 1ms
+    ends 0 playdead heal --no-require-hits $names --everywhere --wait 1ms
     [ "$(grep -c '^healed x' <<<"$said")" = 30 ]
   done
   ends 0 playdead dead-host 10.0.0.9 --name x --netns m30
-  ends 3 playdead heal x --wait 1ms
+  ends 3 playdead heal --no-require-hits x --wait 1ms
   says "x is still active in m30"
 }
 
@@ -185,7 +185,7 @@ test_a_suggested_command_runs_as_printed() {
   for name in 'my ns' 'a   b' "it's" '$(touch ran);*' -x $'a\tb\n1' 'é'; do
     ip netns add "$name"
     ends 0 playdead dead-host 10.0.0.9 "--netns=$name" --name x
-    ends 0 playdead heal
+    ends 0 playdead heal --no-require-hits
     ends 0 bash -c "$(suggested 'run `\(.*\)`')"
     says "healed x"
   done

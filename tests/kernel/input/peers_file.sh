@@ -28,7 +28,7 @@ test_every_address_of_a_long_list_is_blocked() {
   ends 1 ip netns exec one ping -c 1 -W 0.2 10.0.0.2
   ip netns exec one nft list table arp "$(ip netns exec one nft list tables arp | cut -d ' ' -f 3)" |
     grep -oE '[0-9]+(\.[0-9]+){3}' | sort | diff - <(sort peers)
-  ends 0 playdead --netns one heal
+  ends 0 playdead --netns one heal --no-require-hits
   ip netns exec one ping -c 1 10.0.0.2
 }
 

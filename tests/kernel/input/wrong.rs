@@ -255,7 +255,7 @@ fn a_missing_lab_is_reported_with_the_command_that_creates_it() {
 /// etcd#21310: inside a user and network namespace no real root is needed.
 #[testkit::slow_test]
 fn in_a_user_namespace_of_ones_own_no_other_rights_are_needed() {
-    let script = "$0 dead-host 10.0.0.1 ::2 && $0 status --json && $0 heal && $0 status";
+    let script = "$0 dead-host 10.0.0.1 ::2 && $0 status --json && $0 heal --no-require-hits && $0 status";
     let mut command = Command::new("setpriv");
     command.args(["--reuid=65534", "--regid=65534", "--clear-groups", "unshare", "-Urn", "sh", "-ec", script]);
     let output = command.arg(playdead().get_program()).output().unwrap();

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Each kind under --require-hits: the client sees its symptom and passes, and a command that avoids the peer fails.
+# Each kind: the client sees its symptom and passes, and a command that avoids the peer fails.
 #
 # scripts/test-vm also runs these tests on Linux 5.10 and 6.1, with an emulated CPU. So they must hold with the
 # fallback, and must not have an upper time limit other than $DEADLINE.
@@ -13,7 +13,7 @@ serve
 
 # is_untested FAULT...: the fault spares the bystander, whose packets are not hits.
 is_untested() {
-  ends 3 playdead "$@" --require-hits --privileged -- ping -c1 -w "$DEADLINE" 10.0.0.1
+  ends 3 playdead "$@" --privileged -- ping -c1 -w "$DEADLINE" 10.0.0.1
   says ' 1 received' 'nothing was tested'
   [[ $said != *'ended early'* ]] || fail "$said"
 }
@@ -31,7 +31,7 @@ causes() {
   read -ra symptoms <<<"$1"
   is_untested "${@:2}"
   open_connection
-  ends 0 playdead "${@:2}" --require-hits --privileged -- "${client[@]}" "${symptoms[@]}"
+  ends 0 playdead "${@:2}" --privileged -- "${client[@]}" "${symptoms[@]}"
   says "the client saw $1"
   ends 0 "${client[@]}" request=echo
 }
@@ -51,7 +51,7 @@ test_a_hung_process_accepts_connections_but_does_not_reply() {
 test_hush_hides_that_the_server_was_killed() {
   is_untested hush 10.0.0.2:7000
   open_connection
-  ends 0 playdead hush 10.0.0.2:7000 --require-hits --privileged -- \
+  ends 0 playdead hush 10.0.0.2:7000 --privileged -- \
     sh -ec "$KILL_SERVER"'; exec "$@"' sh "${client[@]}" open=silence connect=silence
   says 'the client saw open=silence connect=silence'
   ends 0 "${client[@]}" connect=ECONNREFUSED
@@ -74,7 +74,7 @@ test_a_slow_link_delays_replies_or_is_refused_before_linux_5_19() {
     causes delay=500ms slow 10.0.0.2 --delay 250ms
     return
   fi
-  ends 4 playdead slow 10.0.0.2 --delay 250ms --require-hits --privileged -- touch started
+  ends 4 playdead slow 10.0.0.2 --delay 250ms --privileged -- touch started
   says 'cannot use slow' 'Linux 5.19'
   [ ! -e started ]
   prints_nothing nft list tables

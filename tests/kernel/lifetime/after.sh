@@ -70,7 +70,7 @@ test_the_fault_is_validated_before_the_wait() {
     ends 1 $run $fault --name other --after 1h -- touch ran
     says other
   done
-  playdead heal
+  playdead heal --no-require-hits
   sudoers
   ends 4 as_tester playdead $fault --after 1h
   ends 4 as_tester playdead $fault --after 1h -- touch ran
@@ -137,7 +137,7 @@ test_without_a_command_playdead_waits_in_the_foreground() {
   says "until healed"
   [ $((${EPOCHREALTIME/./} - ${start/./})) -ge 500000 ]
   fails
-  playdead heal
+  playdead heal --no-require-hits
   start=$EPOCHREALTIME
   ends 0 playdead $fault --hold --for 500ms
   says "for 500 ms or until process"

@@ -23,16 +23,16 @@ test_it_acts_here_and_names_what_is_active_elsewhere() {
   ip netns add two
   ends 0 playdead --netns one dead-host 10.0.0.1 --name here
   ends 0 playdead --netns two dead-host 10.0.0.1 --name there
-  ends 0 ip netns exec one "$PLAYDEAD" heal
+  ends 0 ip netns exec one "$PLAYDEAD" heal --no-require-hits
   says "healed here on this host" "there is still active in two; run \`playdead heal there --netns two\`"
-  ends 3 ip netns exec one "$PLAYDEAD" heal there
+  ends 3 ip netns exec one "$PLAYDEAD" heal --no-require-hits there
   says "there is still active in two"
-  ends 0 ip netns exec one "$PLAYDEAD" heal --json
+  ends 0 ip netns exec one "$PLAYDEAD" heal --no-require-hits --json
   says '"elsewhere"' '"there"'
   [ -n "$(ip netns exec two nft list tables)" ]
-  ends 0 playdead heal --everywhere
+  ends 0 playdead heal --no-require-hits --everywhere
   says "healed there in two"
-  ends 0 playdead heal --everywhere
+  ends 0 playdead heal --no-require-hits --everywhere
   says "nothing to heal"
 }
 
@@ -40,28 +40,28 @@ test_a_peer_stands_for_the_faults_that_are_about_it_alone() {
   ip netns add one
   in_one() { playdead --netns one "$@"; }
   ends 0 in_one dead-host 10.0.0.1
-  ends 0 in_one heal 10.0.0.1
+  ends 0 in_one heal --no-require-hits 10.0.0.1
   says "healed dead-host-10-0-0-1"
   ends 0 in_one dead-host 10.0.0.1 10.0.0.2 --name both
-  ends 3 in_one heal 10.0.0.1
+  ends 3 in_one heal --no-require-hits 10.0.0.1
   says "10.0.0.1 is not the only peer of both; run \`playdead heal both\` to heal all the peers"
   ends 0 in_one dead-host 10.0.0.1
-  ends 3 in_one heal 10.0.0.1
+  ends 3 in_one heal --no-require-hits 10.0.0.1
   says "healed dead-host-10-0-0-1" "not the only peer of both"
-  ends 3 playdead heal 10.0.0.2
+  ends 3 playdead heal --no-require-hits 10.0.0.2
   says "both is still active in one"
   ends 0 in_one dead-host fd00::1 --name six
-  ends 0 in_one heal '[FD00:0::1]'
+  ends 0 in_one heal --no-require-hits '[FD00:0::1]'
   says "healed six"
   ends 0 in_one dead-host 10.0.0.3:80 --name process
   ends 0 in_one dead-host 10.0.0.0/24 --name all
-  ends 3 in_one heal 10.0.0.3:80
+  ends 3 in_one heal --no-require-hits 10.0.0.3:80
   says "healed process" "all (dead-host 10.0.0.0/24) is also active"
-  ends 0 in_one heal all
-  ends 3 in_one heal boht
+  ends 0 in_one heal --no-require-hits all
+  ends 3 in_one heal --no-require-hits boht
   says "no fault named boht, but other faults are active"
-  ends 0 in_one heal both
-  ends 0 in_one heal both
+  ends 0 in_one heal --no-require-hits both
+  ends 0 in_one heal --no-require-hits both
   says "may have expired or been removed, e.g. by"
 }
 
@@ -71,7 +71,7 @@ test_a_holder_that_was_stopped_lets_go_too() {
   holder=$!
   eventually [ -s /run/held ]
   kill -STOP "$holder"
-  ends 0 playdead --netns one heal held --wait 60s
+  ends 0 playdead --netns one heal --no-require-hits held --wait 60s
   says "healed held in one"
   wait "$holder"
 }
@@ -96,10 +96,10 @@ test_a_namespace_that_cannot_be_read_is_named_and_hides_no_other() {
   eventually [ -s /run/begun ]
   ends 1 with_slow_reads status
   says seen "in busy: "
-  ends 1 with_slow_reads heal --everywhere --wait 3s
+  ends 1 with_slow_reads heal --no-require-hits --everywhere --wait 3s
   says "healed seen" "in busy: "
   kill "$other"
-  ends 0 playdead heal --everywhere
+  ends 0 playdead heal --no-require-hits --everywhere
 }
 
 test_more_namespaces_than_open_files_are_all_looked_at() {
@@ -107,7 +107,7 @@ test_more_namespaces_than_open_files_are_all_looked_at() {
   ends 0 playdead --netns n1 --netns n60 dead-host 10.0.0.1 --name many
   ends 0 prlimit --nofile=40:40 "$PLAYDEAD" status
   says "n1" "n60"
-  ends 0 prlimit --nofile=40:40 "$PLAYDEAD" heal --everywhere
+  ends 0 prlimit --nofile=40:40 "$PLAYDEAD" heal --no-require-hits --everywhere
   says "healed many in n1" "healed many in n60"
 }
 
@@ -122,10 +122,10 @@ test_a_node_does_not_stand_for_a_partition() {
   done
   ends 0 playdead partition n1 n2,n3 --nodes /run/nodes.toml --name split
   for i in 1 2; do
-    ends 3 playdead heal "n$i" --nodes /run/nodes.toml
+    ends 3 playdead heal --no-require-hits "n$i" --nodes /run/nodes.toml
     says "not the only peer of split; run \`playdead heal split\` to heal all the peers"
   done
-  ends 0 playdead heal split --nodes /run/nodes.toml
+  ends 0 playdead heal --no-require-hits split --nodes /run/nodes.toml
   says "healed split in n1" "healed split in n2" "healed split in n3"
 }
 
@@ -143,7 +143,7 @@ test_what_has_expired_goes_with_every_change() {
   ends 0 in_one dead-host 10.0.0.3 --name other --replace
   is_gone
   expires
-  ends 0 in_one heal other
+  ends 0 in_one heal --no-require-hits other
   is_gone
   expires
   ends 0 in_one renew kept --for 1m
@@ -161,7 +161,7 @@ test_a_fault_that_may_lock_out_has_an_end_and_a_holder_says_who_ended_it() {
   "$PLAYDEAD" --netns one dead-host 10.0.0.3 --hold --name held >/run/held 2>&1 &
   holder=$!
   eventually grep -q "(name: held)" /run/held
-  ends 0 playdead --netns one heal held
+  ends 0 playdead --netns one heal --no-require-hits held
   wait "$holder"
   grep "healing after a signal from process .* (e.g. .playdead heal.)" /run/held
 }
@@ -172,22 +172,22 @@ test_a_peer_heals_a_fault_in_one_direction_but_not_a_partition() {
   nodes 2
   for name in "" "--name x"; do
     playdead dead-host 10.0.0.2 --direction from --netns n1 $name
-    ends 0 playdead heal 10.0.0.2 --netns n1
+    ends 0 playdead heal --no-require-hits 10.0.0.2 --netns n1
     says "healed"
   done
   playdead partition n1 n2 --nodes nodes.toml --name split
-  ends 3 playdead heal 10.0.0.2 --netns n1
+  ends 3 playdead heal --no-require-hits 10.0.0.2 --netns n1
   says "heal split"
-  playdead heal --everywhere
+  playdead heal --no-require-hits --everywhere
 
   # Older releases did not mark either in the table's comment.
   as_older_release() { playdead "$@" --dry-run | sed -E 's/dead-host:(plain|shares=1)/dead-host/' | ip netns exec n1 nft -f -; }
   as_older_release dead-host 10.0.0.2 --direction from --netns n1
-  ends 0 playdead heal 10.0.0.2 --netns n1
+  ends 0 playdead heal --no-require-hits 10.0.0.2 --netns n1
   says "healed"
   as_older_release partition n1 n2 --one-way --nodes nodes.toml --name split
-  ends 3 playdead heal 10.0.0.2 --netns n1
-  ends 0 playdead heal split --netns n1
+  ends 3 playdead heal --no-require-hits 10.0.0.2 --netns n1
+  ends 0 playdead heal --no-require-hits split --netns n1
   says "healed"
 }
 
@@ -200,7 +200,7 @@ test_a_holder_that_cannot_be_signalled_does_not_keep_other_faults_active() {
   "$PLAYDEAD" dead-host 10.0.0.9 --netns n1 --hold --name z &
   are_active() { [ "$(playdead status --json | jq -r '[.faults[].name] | join(" ")')" = "$1" ]; }
   eventually are_active "a z"
-  ends 1 playdead heal --netns n1
+  ends 1 playdead heal --no-require-hits --netns n1
   says "healed z" "a is held by process"
   are_active a
 }
@@ -221,7 +221,7 @@ subprocess.run([sys.argv[1], "dead-process", "%s:%d" % server.getsockname()], ch
     ends 0 ip netns exec one python3 -c "$connect_and_kill" "$PLAYDEAD"
     says "1 open connection closed"
     eventually has_no_sockets
-    ends 0 playdead --netns one heal
+    ends 0 playdead --netns one heal --no-require-hits
     prints_nothing ip netns exec one nft list tables
     eventually has_no_sockets
   done

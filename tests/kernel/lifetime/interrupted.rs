@@ -77,9 +77,9 @@ fn healing_what_another_process_holds_returns_when_it_is_gone() {
     let segment = Segment::new();
     for (lifetime, code) in [("--hold", 0), ("-- sleep 3600", 128 + 15)] {
         let held = segment.hold(At::Client, &format!("{DEAD} --name held {lifetime}"));
-        let other = segment.run(At::Client, "heal somebody-else");
+        let other = segment.run(At::Client, "heal --no-require-hits somebody-else");
         assert!(other.status.code() == Some(3) && !segment.listed(At::Client).is_empty(), "{other:?}");
-        segment.playdead(At::Client, "heal held");
+        segment.playdead(At::Client, "heal --no-require-hits held");
         assert_eq!(segment.listed(At::Client), "");
         assert_eq!(held.end().code(), Some(code), "{lifetime}");
     }

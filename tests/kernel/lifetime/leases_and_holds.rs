@@ -205,7 +205,7 @@ fn a_fault_that_another_process_holds_is_let_go_when_heal_asks() {
     assert!(alone.succeed(&["status"]).contains(&format!("when process {} exits", holder.id())));
     let again = alone.playdead(&["dead-host", PEER, "--name", "held"]);
     assert_eq!(again.status.code(), Some(1), "{again:?}");
-    alone.succeed(&["heal", "held"]);
+    alone.succeed(&["heal", "--no-require-hits", "held"]);
     assert!(!alone.bites());
     assert!(holder.wait().unwrap().success());
 }
@@ -230,10 +230,10 @@ fn applied_twice_and_healed_once_nothing_is_left() {
     alone.succeed(&["dead-host", PEER]);
     let mask = |rules: &str| rules.lines().filter(|line| !line.contains("since")).collect::<String>();
     assert_eq!(mask(&alone.ruleset()), mask(&once));
-    alone.succeed(&["heal"]);
+    alone.succeed(&["heal", "--no-require-hits"]);
     assert_eq!(alone.ruleset(), "");
     // None there is success.
-    alone.succeed(&["heal"]);
+    alone.succeed(&["heal", "--no-require-hits"]);
 }
 
 /// chaosd#207: the rules of one experiment were removed with another's.
@@ -246,7 +246,7 @@ fn several_faults_are_healed_in_any_order() {
         alone.succeed(&["lossy", PEER, "--percent", "0.01", "--name", "b"]);
         alone.succeed(&["hung-process", "127.0.0.1:9", "--name", "c"]);
         for (name, left) in order.iter().zip([2, 1, 0]) {
-            alone.succeed(&["heal", name]);
+            alone.succeed(&["heal", "--no-require-hits", name]);
             let status: serde_json::Value = serde_json::from_str(&alone.succeed(&["--json", "status"])).unwrap();
             let faults = status["faults"].as_array().unwrap();
             assert_eq!(faults.len(), left);
@@ -271,8 +271,8 @@ fn tables_of_others_are_byte_for_byte_what_they_were() {
     assert!(!alone.bites());
     alone.succeed(&["dead-host", PEER, "--name", "bar"]);
     assert!(alone.bites());
-    assert_eq!(alone.playdead(&["heal", "foo"]).status.code(), Some(3));
-    alone.succeed(&["heal"]);
+    assert_eq!(alone.playdead(&["heal", "--no-require-hits", "foo"]).status.code(), Some(3));
+    alone.succeed(&["heal", "--no-require-hits"]);
     assert_eq!(alone.ruleset(), before);
 }
 
@@ -303,7 +303,7 @@ fn a_fault_that_ended_before_its_command_is_told_of() {
         alone.command(&words).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     alone.wait_until_active();
     eventually("the command ignores SIGTERM", || is_running("cat"));
-    alone.succeed(&["heal", "early"]);
+    alone.succeed(&["heal", "--no-require-hits", "early"]);
     let ended = running.wait_with_output().unwrap();
     let expected = "early ended early: it was healed by a signal or `playdead heal`";
     assert!(ended.status.code() == Some(3) && said(&ended).contains(expected), "{ended:?}");
@@ -391,7 +391,7 @@ fn other_faults_of_the_same_peer_are_named() {
         second.status.success() && said(&second).contains("first (dead-host 127.0.0.9) is also active"),
         "{second:?}"
     );
-    let healed = alone.playdead(&["heal", "first"]);
+    let healed = alone.playdead(&["heal", "--no-require-hits", "first"]);
     assert!(
         healed.status.success() && said(&healed).contains("second (lossy 127.0.0.0/28) is also active"),
         "{healed:?}"
@@ -416,7 +416,7 @@ fn an_answer_that_is_lost_is_not_taken_for_a_failure() {
         command.env_remove("SUDO_UID").output().unwrap()
     };
     let plain = trace("");
-    alone.succeed(&["heal"]);
+    alone.succeed(&["heal", "--no-require-hits"]);
     // The batch that makes the fault is by far the largest message.
     let lines: Vec<_> = said(&plain).lines().map(ToOwned::to_owned).collect();
     let size = |line: &String| line.rsplit(" = ").next().filter(|_| line.contains("sendto("))?.parse::<usize>().ok();
@@ -443,7 +443,7 @@ fn a_fault_begins_at_its_moment_and_its_lease_counts_from_then_on() {
     let left = Duration::from_millis(status["faults"][0]["left_ms"].as_u64().unwrap());
     let expiry = begun.elapsed() + left;
     assert!(left <= Duration::from_secs(3600) && expiry > Duration::from_millis(3_605_950), "{expiry:?}: {status}");
-    alone.succeed(&["heal"]);
+    alone.succeed(&["heal", "--no-require-hits"]);
     let late = alone.playdead(&["dead-host", PEER, "--at", &date("-1 second")]);
     assert!(late.status.code() == Some(2) && said(&late).contains("is in the past"), "{late:?}");
     // Asked before, it tells what would be refused, and changes nothing.
@@ -454,7 +454,7 @@ fn a_fault_begins_at_its_moment_and_its_lease_counts_from_then_on() {
     alone.succeed(&["dead-host", "10.0.0.9", "--name", "asked"]);
     let refused = alone.playdead(&asked);
     assert!(!refused.status.success() && said(&refused).contains("a different fault named asked"), "{refused:?}");
-    alone.succeed(&["heal"]);
+    alone.succeed(&["heal", "--no-require-hits"]);
     // Whoever waits can be ended, and nothing was changed.
     let mut waiting = alone.command(&["dead-host", PEER, "--at", &date("+1 hour")]).spawn().unwrap();
     let stat = format!("/proc/{}/stat", waiting.id());

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A remote fault with only `--for` needs the confirmation of each host whose login it does not cut.
+# A remote fault with only `--for` needs the confirmation of each host, unless the lockout was requested.
 
 source "$TESTS/kit/src/cluster.sh"
 
@@ -57,13 +57,18 @@ test_a_fault_on_another_port_of_the_controller_needs_the_confirmation() {
 }
 
 cuts_login() {
-  ends 0 playdead dead-host "$1" --node n2 --nodes nodes.toml --for 5m
-  says "no reply from n2 after the commit"
-  not has_no_rules 2
-  playdead heal --netns n2
+  local row
+  for row in '3:' '0:--allow-lockout' '3:--allow-lockout --strict'; do
+    ends "${row%:*}" playdead dead-host "$1" --node n2 --nodes nodes.toml --for 5m ${row#*:}
+    says "no reply from n2 after the commit"
+    [ "${row%:*}" = 0 ] || says "n2 did not confirm the fault"
+    not has_no_rules 2
+    playdead heal --no-require-hits --netns n2
+  done
 }
 
-test_a_fault_that_cuts_the_login_needs_no_confirmation() {
+# tier: slow
+test_a_fault_that_cuts_the_login_passes_only_with_allow_lockout() {
   cuts_login 10.0.0.254
 
   # Only the host sees where this login comes from.

@@ -28,7 +28,7 @@ test_a_command_fails_if_its_remote_fault_could_not_be_renewed() {
 }
 
 test_a_scenario_fails_if_it_loses_a_remote_fault() {
-  ends 3 scenario 'partition = "n1 n2"' 'run.command = "playdead heal --netns n1"'
+  ends 3 scenario 'partition = "n1 n2"' 'run.command = "playdead heal --no-require-hits --netns n1"'
   says "ended early"
 }
 

@@ -157,7 +157,7 @@ test_a_fault_that_the_library_holds_is_neither_replaced_nor_healed() {
     ends 1 $user playdead dead-host 10.0.0.2 $here --replace --for 1m
     says "held by process $!, which uses the Rust library"
     [ "$(wc -l <<<"$said")" = 1 ]
-    ends 1 $user playdead heal $here
+    ends 1 $user playdead heal --no-require-hits $here
     says "held by process $!"
   done
   ip netns exec n1 nft -s list ruleset | diff before -

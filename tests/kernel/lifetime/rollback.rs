@@ -99,7 +99,7 @@ fn a_fault_that_lost_its_rules_shows_as_incomplete_and_can_be_healed() {
     }
     let shown = segment.playdead(At::Client, "status");
     assert!(shown.contains("INCOMPLETE: rules were removed by another process"), "{shown}");
-    segment.playdead(At::Client, "heal emptied");
+    segment.playdead(At::Client, "heal --no-require-hits emptied");
     assert!(segment.status(At::Client).is_empty());
 }
 
@@ -129,7 +129,7 @@ fn no_fault_is_overlooked_for_want_of_open_files() {
     for child in &mut others {
         child.kill().and_then(|()| child.wait()).unwrap();
     }
-    segment.playdead(At::Client, &format!("heal {name}"));
+    segment.playdead(At::Client, &format!("heal --no-require-hits {name}"));
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn a_holder_that_is_not_playdead_is_named_and_left_alone() {
     let table = format!("add table inet playdead-real {{ flags owner; {comment}; }}\n");
     nft.stdin.as_mut().unwrap().write_all(table.as_bytes()).unwrap();
     eventually("nft has created its table", || !segment.status(At::Client).is_empty());
-    let heal = segment.run(At::Client, "heal");
+    let heal = segment.run(At::Client, "heal --no-require-hits");
     assert_eq!(heal.status.code(), Some(1), "{heal:?}");
     assert!(
         said(&heal).contains(&format!("process {}", nft.id())) && said(&heal).contains("only programs named playdead"),
@@ -170,7 +170,7 @@ fn of_two_who_hold_one_name_the_later_is_told_who_was_first() {
         let loser = both.remove(index).wait_with_output().unwrap();
         assert_eq!(loser.status.code(), Some(1), "round {round}: {loser:?}");
         assert!(said(&loser).contains(&format!("held by process {}", both[0].id())), "round {round}: {loser:?}");
-        segment.playdead(At::Client, "heal one");
+        segment.playdead(At::Client, "heal --no-require-hits one");
         assert!(both[0].wait().unwrap().success());
     }
 }

@@ -68,7 +68,7 @@ impl Published {
     }
 
     fn inject(&self, fault: &Fault) -> InjectedFault {
-        fault.inject(&self.netns("host")).unwrap()
+        fault.clone().require_hits(false).inject(&self.netns("host")).unwrap()
     }
 
     /// Neighbour discovery goes on once a second, so what has just been plugged in or healed takes a while.
@@ -197,6 +197,6 @@ fn a_client_that_waits_for_a_peer_to_read_hears_of_its_death() {
     let (server, _) = listener.accept().unwrap();
     while stream.write(&[0; 0x2000]).is_ok() {}
     server.peek(&mut [0]).unwrap();
-    let _fault = Fault::dead_process(PUBLISHED[0]).inject(&client).unwrap();
+    let _fault = Fault::dead_process(PUBLISHED[0]).require_hits(false).inject(&client).unwrap();
     assert_eq!(stream.write(b"!").unwrap_err().kind(), ErrorKind::ConnectionReset);
 }

@@ -196,10 +196,10 @@ fn the_dry_run_behind_nat_loads_as_the_same_rules() {
             let text = segment.playdead(at, &format!("{fault} --dry-run"));
             load_dry_run(&segment.netns(at), &text);
             let loaded = timeless(&segment.listed(at));
-            segment.playdead(at, "heal");
+            segment.playdead(at, "heal --no-require-hits");
             segment.playdead(at, &fault);
             assert_eq!(timeless(&replace_unloadable(&segment.listed(at), &text)), loaded, "{fault} at {at:?}");
-            segment.playdead(at, "heal");
+            segment.playdead(at, "heal --no-require-hits");
         }
     }
 }

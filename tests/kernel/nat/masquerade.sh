@@ -50,7 +50,7 @@ test_a_dead_process_on_a_bridge_refuses_through_a_service() {
     for options in "" "--with 10.0.0.1"; do
       playdead dead-process 10.0.0.2:2379 $options
       refused
-      playdead heal
+      playdead heal --no-require-hits
       eventually is_served
     done
   done
@@ -67,7 +67,7 @@ test_a_dead_host_on_a_bridge_receives_nothing_through_a_service() {
       playdead dead-host 10.0.0.2 $options
       ends 0 client SOCK_DGRAM "leaked with masquerade=$masquerade $options"
       says TimeoutError
-      playdead heal
+      playdead heal --no-require-hits
       eventually is_served
     done
   done

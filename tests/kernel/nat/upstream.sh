@@ -11,7 +11,7 @@ a_dead_backend_is_silent_through_a_service_and_only_for_the_client() {
   is TimeoutError ask 1 10.96.0.1 81 udp leaked
   is "n3 n4" service 2
   ends 1 grep leaked /run/n3-server.log
-  playdead heal --netns n1
+  playdead heal --no-require-hits --netns n1
   node_is_clean
   eventually is "n3 n4" service 1
   # The neighbour entry stays valid, as it does at first after a power loss.
@@ -74,7 +74,7 @@ a_dead_process_closes_and_refuses_through_a_service() {
   eventually is 1 sh -c "ip netns exec n3 ss -Htn state established | wc -l"
   ends 0 playdead probe
   is "n3 n4" service 2
-  playdead heal --netns n1
+  playdead heal --no-require-hits --netns n1
   is "n3 EOF n3 EOF ConnectionRefusedError n4 ConnectionRefusedError" echo "$seen"
   rm by-service direct
   is "$seen" observe signal KILL 3
@@ -128,7 +128,7 @@ a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend() {
     is "TimeoutError n4" service 1
     ip neigh change 10.0.0.3 dev "$(ip -j route get 10.0.0.3 | jq -r '.[0].dev')" nud stale
     is "TimeoutError n4" service 1
-    playdead heal
+    playdead heal --no-require-hits
   done
 }
 
@@ -169,7 +169,7 @@ test_other_kinds_and_ipv6_apply_through_a_service() {
   under() {
     playdead $1 --netns n1
     is "$2" "${@:3}"
-    playdead heal --netns n1
+    playdead heal --no-require-hits --netns n1
   }
   eventually is "n3 n4" service 1 fd96::1
   under "dead-host fd00::3" "TimeoutError n4" service 1 fd96::1
@@ -207,12 +207,12 @@ test_only_a_destination_of_dnat_gets_rules_on_the_node() {
     ends 0 playdead dead-host "$1" --netns n1
     [[ $said != *NAT* ]]
     node_is_clean
-    playdead heal --netns n1
+    playdead heal --no-require-hits --netns n1
   }
   adds_rules() {
     playdead dead-host "$1" --netns n1
     is dead-host on_node
-    playdead heal --netns n1
+    playdead heal --no-require-hits --netns n1
   }
   adds_nothing 10.0.0.3
   for kind in nft legacy; do
@@ -246,12 +246,12 @@ test_the_rules_on_the_node_share_the_lifetime_of_the_fault() {
   playdead renew f --for 1ms --netns n1
   eventually is "" on_node
   is "n3 n4" service 1
-  playdead heal f --netns n1
+  playdead heal --no-require-hits f --netns n1
   node_is_clean
 
   "$PLAYDEAD" dead-host 10.0.0.3 --netns n1 --hold &
   eventually is dead-host on_node
-  playdead heal --netns n1
+  playdead heal --no-require-hits --netns n1
   node_is_clean
   "$PLAYDEAD" dead-host 10.0.0.3 --netns n1 --hold &
   eventually is dead-host on_node
@@ -267,7 +267,7 @@ test_the_rules_on_the_node_share_the_lifetime_of_the_fault() {
   # The pod is gone.
   playdead dead-host 10.0.0.3 --netns n1
   ip netns del n1
-  ends 0 playdead heal
+  ends 0 playdead heal --no-require-hits
   says ".nat-"
   node_is_clean
 }
@@ -320,7 +320,7 @@ test_status_and_probe_notice_that_the_rules_on_the_node_are_gone() {
   playdead lossy 10.0.0.3 --percent 0.01 --replace --name on-node
   is "dead-host lossy" on_node
   playdead status --netns n1 --json | jq -en 'input.faults[0].stale == null'
-  playdead heal
+  playdead heal --no-require-hits
   ends 0 playdead status --netns n1
   says "rules in the NAT namespace are gone"
   ends 3 playdead probe --netns n1
@@ -351,7 +351,7 @@ a_partition_delivers_no_request_through_a_service() {
     [ -n "$options" ] || ends 0 playdead probe --nodes nodes.toml
   done
   is "TimeoutError n4" service 1
-  playdead heal --nodes nodes.toml
+  playdead heal --no-require-hits --nodes nodes.toml
   node_is_clean
   eventually is n3 ask 1 10.96.0.1 81 udp healed
   ends 1 grep leaked /run/n3-server.log
@@ -399,7 +399,7 @@ test_a_partition_cuts_masqueraded_traffic_between_local_or_remote_nodes() {
     says "also has rules"
     is TimeoutError ask 1 10.0.0.3 8080 udp leaked
     is n3 ask 2 10.0.0.3 8080
-    playdead heal --nodes $file
+    playdead heal --no-require-hits --nodes $file
     node_is_clean
     eventually is n3 ask 1 10.0.0.3 8080
   done
@@ -467,7 +467,7 @@ test_a_fault_on_a_server_cuts_a_masqueraded_client() {
   says "also has rules"
   is TimeoutError ask 1 10.0.0.3 8080 udp leaked
   is n3 ask 2 10.0.0.3 8080
-  playdead heal --netns n3
+  playdead heal --no-require-hits --netns n3
   node_is_clean
   eventually is n3 ask 1 10.0.0.3 8080
   ends 1 grep leaked /run/n3-server.log

@@ -12,7 +12,7 @@ inject() {
 }
 
 heal() {
-  ends 0 playdead --netns client heal
+  ends 0 playdead --netns client heal --no-require-hits
   ends 0 ip netns exec client curl -s -o /dev/null http://10.0.0.2:8080
   kill "$server"
 }

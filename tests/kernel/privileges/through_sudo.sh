@@ -70,7 +70,7 @@ test_early_end_stops_the_command_and_fails_require_hits() {
     eventually has_no_rules
   }
   start --require-hits
-  playdead heal
+  playdead heal --no-require-hits
   exits_with 3
   start --require-hits
   kill -TERM $!

@@ -48,7 +48,7 @@ test_subcommands_print_the_same_json_as_for_root() {
         fail
       }
       stable <$user.raw >$user.json
-      playdead heal --everywhere >/dev/null
+      playdead heal --no-require-hits --everywhere >/dev/null
     done
     grep -q '"format"' env.json
     diff env.json as_tester.json || {
@@ -57,17 +57,17 @@ test_subcommands_print_the_same_json_as_for_root() {
     }
   done <<'END'
 held stop
-held pd heal --netns n1
+held pd heal --no-require-hits --netns n1
 pd dead-host 10.0.0.2 --netns n1 --for 1h; is_active
 pd dead-host 10.0.0.2 --netns n1; is_active
-pd partition n1 n2 --nodes nodes.toml --for 1h; pd status --nodes nodes.toml; pd heal --nodes nodes.toml; has_no_rules
+pd partition n1 n2 --nodes nodes.toml --for 1h; pd status --nodes nodes.toml; pd heal --no-require-hits --nodes nodes.toml; has_no_rules
 pd slow 10.0.0.2 --netns n1 --delay 5ms --for 100ms; has_no_rules
 pd dead-host 10.0.0.2 --netns n1 --up 50ms --down 50ms --cycles 2; has_no_rules
 pd dead-host 10.0.0.2 --netns n1 --for 1h --at "$(date -ud '+3 sec' +%FT%T.%NZ)"; is_active
 pd dead-host 10.0.0.2 --netns n1 --dry-run; has_no_rules
 leased; pd status; pd status --netns n1
-leased; pd heal f --netns n1; has_no_rules
-leased; pd heal --everywhere; has_no_rules
+leased; pd heal --no-require-hits f --netns n1; has_no_rules
+leased; pd heal --no-require-hits --everywhere; has_no_rules
 leased; pd renew f --for 2h --netns n1; playdead status --netns n1 | grep -E '1 ?h 59|2 ?h 0' >/dev/null
 leased; pd probe --netns n1 --timeout 200ms
 pd probe 10.0.0.2:81 --netns n1 --only connect --expect dead-process

@@ -467,7 +467,7 @@ fn on_its_own_machine_a_process_is_dead_at_every_address_and_healed_by_the_one_t
     assert_eq!(from_itself("127.0.0.1:2380"), Ok(()), "another process");
     segment.playdead(At::Peer, "dead-process 10.99.0.2:2379");
     assert_eq!(segment.status(At::Peer).len(), 1, "the same fault again");
-    segment.playdead(At::Peer, "heal 10.99.0.2:2379");
+    segment.playdead(At::Peer, "heal --no-require-hits 10.99.0.2:2379");
     assert_eq!(from_itself("127.0.0.1:2379"), Ok(()));
     // What it asks by another protocol is none of the fault's business.
     segment.playdead(At::Peer, "dead-process 10.99.0.2:2379 --proto udp");

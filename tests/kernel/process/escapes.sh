@@ -48,11 +48,11 @@ test_a_probe_of_localhost_covers_the_addresses_that_have_a_listener() {
   ends 0 playdead dead-host 127.0.0.1:8000 --except '[::1]:8000'
   ends 0 playdead probe 127.0.0.1:8000 --expect dead-host --only connect
   ends 3 playdead probe localhost:8000 --expect dead-host --only connect
-  ends 0 playdead heal
+  ends 0 playdead heal --no-require-hits
   for kind in dead-host dead-process hung-process; do
     ends 0 playdead $kind localhost:8001
     ends 0 playdead probe
-    ends 0 playdead heal
+    ends 0 playdead heal --no-require-hits
   done
   ends 0 playdead slow localhost:8001 --delay 20ms --privileged -- playdead probe
 }

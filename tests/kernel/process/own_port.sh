@@ -38,9 +38,9 @@ test_the_server_fails_at_all_its_addresses_for_local_and_outside_clients() {
     all_clients "$code" "$timeout"
     ends 0 curl -s 127.0.0.9:8001
     [ "$kind" != dead-process ] || ends 0 playdead probe :8000 --only connect --expect dead-process
-    ends 3 playdead heal :8001
-    ends 3 playdead heal .
-    ends 0 playdead heal :8000
+    ends 3 playdead heal --no-require-hits :8001
+    ends 3 playdead heal --no-require-hits .
+    ends 0 playdead heal --no-require-hits :8000
     has_no_rules
   done
   all_clients 0 "$DEADLINE"

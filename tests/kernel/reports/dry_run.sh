@@ -10,7 +10,7 @@ test_a_namespace_name_cannot_add_statements_to_a_dry_run() {
       playdead dead-host 10.0.0.9 --netns "$name" --name x --dry-run $options >rules.nft
       ip netns exec "$name" nft -f rules.nft
       [ "$(ip netns exec "$name" nft list tables | grep -cv ' playdead-x$')" = 0 ]
-      ends 0 playdead heal --netns "$name"
+      ends 0 playdead heal --no-require-hits --netns "$name"
       says "healed x"
     done
   done

@@ -18,7 +18,7 @@ test_status_fits_80_columns_and_its_names_can_be_healed() {
   for text in ${long}3 n5 delay=200ms 'when process' ' packets ('; do grep -qF "$text" status; done
   [ "$(grep -c '^[a-z]' status)" = 5 ]
   # shellcheck disable=SC2046 # One argument per word.
-  playdead heal --everywhere $(grep '^[a-z]' status)
+  playdead heal --no-require-hits --everywhere $(grep '^[a-z]' status)
   wait
   ends 0 playdead status
   says 'nothing is active'

@@ -25,7 +25,7 @@ chmod +x /run/bin/save_and_load
 round_trip() {
   ends 0 playdead --netns "$@"
   save_and_load "$1" || fail "cannot load the listing of $*"
-  ends 0 playdead --netns "$1" heal --all
+  ends 0 playdead --netns "$1" heal --no-require-hits --all
 }
 
 # print_sender_of_refusal ADDRESS: the kernel drops an ICMP error with a wrong checksum.
@@ -51,7 +51,7 @@ test_a_restored_firewall_has_its_own_table_and_a_fault_that_works_and_heals() {
   ip netns exec n1 nft -f saved.nft
   ends 7 ip netns exec n1 curl -m 60 10.0.0.2:7000
   for peer in 10.0.0.2 fd00::2; do [ "$(print_sender_of_refusal $peer)" = $peer ]; done
-  ends 0 playdead --netns n1 heal db
+  ends 0 playdead --netns n1 heal --no-require-hits db
   [ "$(ip netns exec n1 nft list tables)" = 'table inet firewall' ]
 }
 

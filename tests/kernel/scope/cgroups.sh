@@ -23,10 +23,10 @@ test_a_process_moves_beneath_its_own_cgroup_and_returns_with_the_last_fault() {
   hold dead-host 10.0.0.3 --scope pid:$pid
   [ "$(cgroup_of $pid)" = "$inside" ]
   release 3
-  playdead heal unscoped
+  playdead heal --no-require-hits unscoped
   [ "$(cgroup_of $pid)" = "$inside" ]
   hold dead-host 10.0.0.3 --scope pid:$pid
-  playdead heal leased
+  playdead heal --no-require-hits leased
   [ "$(cgroup_of $pid)" = "$inside" ]
   release 3
   [ "$(cgroup_of $pid)" = "$before" ]
@@ -70,9 +70,9 @@ test_nested_scopes_can_end_in_either_order() {
     eventually test -e child.ready
     playdead dead-host 10.0.0.1 --scope pid:${pids[child]} --name outer
     playdead dead-host 10.0.0.2 --scope pid:"$(cat child.pid)" --name inner
-    playdead heal $first
+    playdead heal --no-require-hits $first
     reports child "$HEALTHY / silence silence silence silence silence silence"
-    playdead heal
+    playdead heal --no-require-hits
     has_no_scopes
   done
 }
@@ -94,7 +94,7 @@ test_the_next_heal_puts_a_process_back_after_its_lease_has_expired() {
   sleep 60 &
   playdead dead-host 10.0.0.2 --scope pid:$! --for 10ms
   eventually sh -c 'playdead status | grep expired'
-  playdead heal
+  playdead heal --no-require-hits
   has_no_scopes
 }
 

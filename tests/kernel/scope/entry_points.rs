@@ -16,14 +16,14 @@ fn the_library_scopes_the_calling_process() {
     let before = cgroup();
     let mut other = Command::new("sleep").arg("60").spawn().unwrap();
 
-    let fault = Fault::dead_host(peer).scope(Scope::pid(other.id())).inject(&netns).unwrap();
+    let fault = Fault::dead_host(peer).scope(Scope::pid(other.id())).require_hits(false).inject(&netns).unwrap();
     TcpStream::connect(peer).unwrap();
     let outcome = fault.finish().unwrap();
     assert_eq!((outcome.hits(), outcome.contacted()), (Some(0), Some(vec![])));
     other.kill().unwrap();
     other.wait().unwrap();
 
-    let fault = Fault::dead_host(peer).scope(Scope::process()).inject(&netns).unwrap();
+    let fault = Fault::dead_host(peer).scope(Scope::process()).require_hits(false).inject(&netns).unwrap();
     let error = TcpStream::connect_timeout(&peer, Duration::from_millis(200)).unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
     let outcome = fault.finish().unwrap();

@@ -125,7 +125,7 @@ one = socket.socket()
 one.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, 5)
 fault("dead-host 10.0.0.2")
 assert is_silent(lambda: one.connect(("10.0.0.2", 1)))
-subprocess.run(["playdead", "heal"], check=True)
+subprocess.run(["playdead", "heal", "--no-require-hits"], check=True)
 assert one.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY) == 5
 END
 }

@@ -38,7 +38,7 @@ fn faults_are_made_counted_renewed_looked_at_and_healed() {
     assert_eq!(segment.status(At::Client)[0]["detail"], "2.50%");
     session.done(&json!({ "do": "renew", "name": name, "for": "1h" }));
     assert!(segment.status(At::Client)[0]["left_ms"].as_u64() > Some(3_000_000));
-    let healed = session.done(&json!({ "do": "heal", "names": ["10.99.0.2"] }));
+    let healed = session.done(&json!({ "do": "heal", "require-hits": false, "names": ["10.99.0.2"] }));
     assert_eq!((&healed["document"]["healed"][0]["name"], &healed["notes"]), (&name, &json!([])), "{healed}");
     assert_eq!(segment.listed(At::Client), "");
 }
@@ -75,10 +75,10 @@ fn a_name_is_unique_in_its_namespace_only_and_a_partition_is_found_from_everywhe
     let name = session.done(&inject(&client))["name"].clone();
     assert_eq!(session.done(&inject(&peer))["name"], name);
     assert!(!segment.listed(At::Client).is_empty());
-    session.done(&json!({ "do": "heal", "names": [name], "netns": peer }));
+    session.done(&json!({ "do": "heal", "require-hits": false, "names": [name], "netns": peer }));
     assert_eq!(session.ask(&json!({ "do": "counters", "name": name, "netns": peer }).to_string())["code"], 1);
     session.done(&json!({ "do": "counters", "name": name }));
-    session.done(&json!({ "do": "heal" }));
+    session.done(&json!({ "do": "heal", "require-hits": false }));
     session.done(&inject(&peer));
     assert_eq!(session.ask(&json!({ "do": "count", "name": name, "heal": true }).to_string())["code"], 1);
     session.done(&json!({ "do": "count", "name": name, "heal": true, "netns": peer }));
@@ -88,7 +88,7 @@ fn a_name_is_unique_in_its_namespace_only_and_a_partition_is_found_from_everywhe
     for at in [At::Client, At::Peer] {
         assert!(segment.status(at)[0]["left_ms"].as_u64() > Some(3_000_000));
     }
-    let healed = session.done(&json!({ "do": "heal", "names": [name], "netns": switch }));
+    let healed = session.done(&json!({ "do": "heal", "require-hits": false, "names": [name], "netns": switch }));
     assert_eq!(healed["document"]["healed"].as_array().unwrap().len(), 2, "{healed}");
     assert_eq!([At::Client, At::Peer].map(|at| segment.listed(at)), ["", ""]);
 }
@@ -218,8 +218,8 @@ fn a_flapping_fault_is_counted_and_healed_in_either_phase() {
     let mostly_up = json!({ "up": "1h", "down": "200ms" });
     let partition = json!({ "do": "partition", "groups": [[segment.name(At::Client)], [segment.name(At::Peer)]], "flap": mostly_up });
     for (request, heal) in [
-        (inject(mostly_up.clone()), json!({ "do": "heal", "names": "10.99.0.2" })),
-        (partition, json!({ "do": "heal" })),
+        (inject(mostly_up.clone()), json!({ "do": "heal", "require-hits": false, "names": "10.99.0.2" })),
+        (partition, json!({ "do": "heal", "require-hits": false })),
     ] {
         let name = session.done(&request)["name"].clone();
         eventually("the up phase has begun", || segment.status(At::Client)[0]["active"] == false);

@@ -49,7 +49,7 @@ test_faults_end_with_the_relay_and_with_its_client() {
   eventually has_no_rules
   # `heal` ends the root session, and the client must notice.
   start
-  playdead heal
+  playdead heal --no-require-hits
   ends 0 timeout "$DEADLINE" cat <&4
   eventually has_no_rules
 
@@ -64,7 +64,7 @@ test_faults_end_with_the_relay_and_with_its_client() {
   playdead partition n1 n2 --nodes nodes.toml --for 10m
   ends 0 playdead status --nodes nodes.toml
   says "n1, n2"
-  playdead heal --nodes nodes.toml
+  playdead heal --no-require-hits --nodes nodes.toml
   has_no_rules
 }
 

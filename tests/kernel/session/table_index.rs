@@ -20,7 +20,7 @@ fn inject(session: &mut Session, name: &str, peer: &str) -> Value {
 }
 
 fn heal(session: &mut Session, text: &str) -> Vec<String> {
-    let reply = session.done(&json!({ "do": "heal", "names": [text] }));
+    let reply = session.done(&json!({ "do": "heal", "require-hits": false, "names": [text] }));
     names(reply["document"]["healed"].as_array().unwrap())
 }
 
@@ -108,7 +108,7 @@ fn a_fault_that_another_process_has_removed_is_not_reported_as_healed() {
     let segment = Segment::new();
     let mut session = warm_session(&segment);
     session.done(&json!({ "do": "inject", "kind": "dead-host", "peers": ["10.99.0.2"], "name": "db", "for": "1h" }));
-    segment.playdead(At::Client, "heal db");
+    segment.playdead(At::Client, "heal --no-require-hits db");
     assert_eq!(heal(&mut session, "db"), [""; 0]);
     assert_eq!(session.done(&json!({ "do": "outcome", "name": "db" }))["verdict"], "ended-early");
 }
@@ -121,7 +121,7 @@ fn a_fault_that_another_process_has_replaced_keeps_its_outcome_after_a_heal() {
     segment.playdead(At::Client, "unreachable 10.99.0.2 --name successor --replace");
     assert_eq!(heal(&mut session, "db"), [""; 0]);
     assert_eq!(session.done(&json!({ "do": "outcome", "name": "db" }))["verdict"], "ended-early");
-    segment.playdead(At::Client, "heal successor");
+    segment.playdead(At::Client, "heal --no-require-hits successor");
 }
 
 #[test]

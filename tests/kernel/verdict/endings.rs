@@ -14,11 +14,13 @@ fn library_process() {
     let variable = |name| env::var(name).unwrap();
     let [client, server] = ["CLIENT", "SERVER"].map(|name| Netns::named(&variable(name)).unwrap());
     let lease = Some(Duration::from_secs(variable("LEASE").parse().unwrap())).filter(|lease| !lease.is_zero());
-    let inject = |fault| lease.into_iter().fold(fault, Fault::lease).inject(&client);
+    let inject = |fault| lease.into_iter().fold(fault, Fault::lease).require_hits(false).inject(&client);
     let fault = match variable("KIND").as_str() {
-        "partition" => {
-            lease.into_iter().fold(Partition::new().group([&client]).group([&server]), Partition::lease).inject()
-        }
+        "partition" => lease
+            .into_iter()
+            .fold(Partition::new().group([&client]).group([&server]), Partition::lease)
+            .require_hits(false)
+            .inject(),
         "slow" => inject(Fault::slow("db", SlowLink::new().delay(Duration::from_millis(1)))),
         _ => inject(Fault::dead_host("db")),
     };

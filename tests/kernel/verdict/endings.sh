@@ -44,7 +44,7 @@ test_an_unrelated_remote_node_changes_nothing_for_local_faults() {
   mkfifo -m 666 ready ended
   for user in env as_tester; do
     for options in '' '--up 1m --down 1m'; do
-      ends 0 $user playdead partition n1 n2 --nodes nodes.toml $options --require-hits -- \
+      ends 0 $user playdead partition n1 n2 --nodes nodes.toml $options -- \
         sh -c 'echo >ready; read -r _ <ended' &
       timeout "$DEADLINE" cat ready
       $silent
@@ -53,7 +53,7 @@ test_an_unrelated_remote_node_changes_nothing_for_local_faults() {
     done
     ends 0 $user playdead partition n1 n2 --nodes nodes.toml
     $silent
-    ends 0 $user playdead heal --nodes nodes.toml --node n1 --node n2
+    ends 0 $user playdead heal --no-require-hits --nodes nodes.toml --node n1 --node n2
     has_no_rules
   done
 }

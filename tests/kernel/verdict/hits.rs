@@ -47,12 +47,13 @@ fn the_library_counts_its_own_closed_connection_but_no_delayed_ack() {
         client.read_exact(&mut [0]).unwrap();
     }
 
-    let fault = Fault::dead_host(peer).inject(&netns).unwrap();
+    let fault = Fault::dead_host(peer).require_hits(false).inject(&netns).unwrap();
     std::thread::sleep(Duration::from_millis(500));
     let outcome = fault.finish().unwrap();
     assert_eq!((outcome.hits(), outcome.hit_by()), (Some(0), vec![]));
 
-    let outcome = Fault::dead_process(peer).inject(&netns).unwrap().finish().unwrap();
-    outcome.require_hits().unwrap();
+    let fault = Fault::dead_process(peer).inject(&netns).unwrap();
+    assert_eq!(client.read(&mut [0]).unwrap(), 0);
+    let outcome = fault.finish().unwrap();
     assert!(outcome.hit_by()[0].ends_with(&format!("(pid {})", std::process::id())), "{outcome:?}");
 }

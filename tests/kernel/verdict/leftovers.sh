@@ -41,7 +41,7 @@ test_a_socket_that_was_closed_before_is_no_hit() {
     playdead dead-host "$peer:80" --netns n2 --name earlier
     tell client 'c.sendall(b"lost"); c.close()'
     hold_here dead-host "$peer:80" --name later
-    playdead heal earlier --netns n2
+    playdead heal --no-require-hits earlier --netns n2
     # shellcheck disable=SC2086 # The namespace's flags.
     [[ $where = *scope* ]] || eventually has_raw_counts ${where:-}
     is_untested
@@ -249,7 +249,7 @@ test_data_for_an_earlier_client_is_no_hit_of_a_partition_through_a_router() {
   nodes 2
   leave_server_retransmitting 10.0.0.2
   hold partition n1 n2 --nodes nodes.toml
-  playdead heal earlier --netns n2
+  playdead heal --no-require-hits earlier --netns n2
   eventually has_recorded_data n1
   is_untested
 
@@ -267,7 +267,7 @@ test_data_for_an_earlier_client_is_no_hit_on_a_host_with_nat() {
   for address in 10.0.0.2 10.9.9.9; do
     leave_server_retransmitting $address
     hold dead-host 10.0.0.2:80 --netns n1
-    playdead heal earlier --netns n2
+    playdead heal --no-require-hits earlier --netns n2
     eventually has_raw_counts --netns n1
     is_untested
 
@@ -291,7 +291,7 @@ test_an_earlier_clients_request_is_no_hit_of_a_partition() {
   release 0
 
   hold partition n1 n2 --nodes nodes.toml
-  playdead heal earlier --netns n2
+  playdead heal --no-require-hits earlier --netns n2
   eventually has_recorded_data n2
   is_untested
 }

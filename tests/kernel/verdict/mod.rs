@@ -3,4 +3,4 @@
 mod endings;
 mod hits;
 
-testkit::shell_modules!(closes, evidence, health_check_hits, leftovers, strict, strict_heal, waiting, witnesses);
+testkit::shell_modules!(closes, evidence, health_check_hits, leftovers, strict, heal_verdicts, waiting, witnesses);

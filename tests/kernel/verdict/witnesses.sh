@@ -111,9 +111,10 @@ test_a_session_judges_an_unread_close_when_the_test_ends() {
 
     tell client "$close; assert s.end('untested', later=True)['pending']; c.close(); s.end('untested', later=True)"
 
-    # A released client cannot ask again.
-    tell client "$close; assert 'pending' not in s.end('tested'); abort(c)"
-    tell client "$close; assert s.ask('count', name='f', heal=True) == [0, 1]; s.end('tested'); abort(c)"
+    # A client that cannot ask again must have read the close.
+    tell client "$close; assert 'pending' not in s.end('untested'); abort(c)"
+    tell client "$close; assert s.ask('count', name='f', heal=True) == [0, 0]; s.end('untested'); abort(c)"
+    tell client "$close; read_end(c); assert s.ask('count', name='f', heal=True) == [0, 1]; s.end('tested'); abort(c)"
   done
   tell client "assert 'later needs key and heal' in str(s.reply('outcome', name='f', later=True))"
 }

@@ -15,8 +15,8 @@ func TestEnding(t *testing.T) {
 	if lease, _ := time.ParseDuration(os.Getenv("LEASE") + "s"); lease != 0 {
 		options = append(options, playdead.For(lease))
 	}
-	if os.Getenv("STRICT") == "true" {
-		options = append(options, playdead.RequireHits())
+	if os.Getenv("STRICT") == "false" {
+		options = append(options, playdead.NoRequireHits())
 	}
 	client := os.Getenv("CLIENT")
 	switch os.Getenv("KIND") {

@@ -72,13 +72,13 @@ own_table() { echo "playdead-$(faults '.[0].name')"; }
 end_lasted() { :; }
 end_no_hits() { :; }
 end_expired() { eventually faults 'all(.active | not)'; }
-end_healed() { playdead heal --netns "$CLIENT"; }
+end_healed() { playdead heal --no-require-hits --netns "$CLIENT"; }
 end_table() { in_client nft flush table netdev "$(own_table)"; }
 end_chain() { in_client nft flush chain netdev "$(own_table)" to_peer; }
 end_set() { in_client nft flush set netdev "$(own_table)" hosts4; }
 end_gate() { in_client nft flush set netdev "$(own_table)" gate; }
 end_cut() { playdead renew "$(faults '.[0].name')" --netns "$CLIENT" --for 1ms; end_expired; }
-end_share() { playdead heal --netns "$SERVER"; }
+end_share() { playdead heal --no-require-hits --netns "$SERVER"; }
 end_restart() { ip -n "$CLIENT" link del eth0; ip netns del "$CLIENT"; add_client; }
 end_replaced() { playdead unreachable 10.0.0.2 --netns "$CLIENT" --name "$(faults '.[0].name')" --replace --for 1m; }
 end_address() { printf 'addr %s dev eth0\n' 'del 10.0.0.2/24' 'add 10.0.0.3/24' | ip -n "$SERVER" -batch -; }
@@ -137,7 +137,7 @@ allow_changes() { [ "$LEASE" != 60 ] || export PLAYDEAD_KERNEL_LACKS=owner; }
 run_command() {
   local arguments
   read -ra arguments <<<"$(fault_arguments)"
-  [ "$STRICT" = false ] || arguments+=(--require-hits)
+  [ "$STRICT" = true ] || arguments+=(--no-require-hits)
   "$@" "$PLAYDEAD" "${arguments[@]}" --nodes nodes.toml -- pause
 }
 

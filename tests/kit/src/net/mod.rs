@@ -190,10 +190,10 @@ impl Segment {
         self.netns(At::Client)
     }
 
-    /// Makes a fault there. Healed when dropped.
+    /// Makes a fault there, which needs no hits. Healed when dropped.
     #[track_caller]
     pub fn inject(&self, at: At, fault: &Fault) -> InjectedFault {
-        fault.inject(&Netns::named(&self.name(at)).unwrap()).unwrap()
+        fault.clone().require_hits(false).inject(&Netns::named(&self.name(at)).unwrap()).unwrap()
     }
 
     /// Heals it, and nothing may be left.

@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
-# What a strict heal can tell from a fault's tables.
+# What heal can tell from a fault's tables.
 
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kit/src/echo.sh"
 
 serve
 nodes 2 'check = "tcp", client-port = 7000'
-export PLAYDEAD_STRICT=1
 
 request() { ip netns exec n1 curl -gsm 0.5 "${1:-10.0.0.2}:7000" >/dev/null || true; }
 inject() { playdead dead-host 10.0.0.2 --netns n1 --name f "$@"; }
@@ -93,7 +92,7 @@ test_old_retransmissions_are_no_hits_if_the_server_has_lost_its_socket() {
       nsenter --net=/proc/1/ns/net playdead dead-process 10.0.0.2:7000 --netns n2 --name f 3>&-
       echo request >&3"
     eventually prints_nothing ss -N n2 -Htn
-    PLAYDEAD_STRICT='' playdead heal f --netns n2
+    playdead heal --no-require-hits f --netns n2
 
     playdead dead-host 10.0.0.2:7000 $place
     eventually has_packets
@@ -115,15 +114,23 @@ test_a_scope_whose_process_has_exited_fails() {
 }
 
 # tier: slow
-test_a_remote_heal_keeps_the_evidence_of_other_faults() {
-  echo 'nodes.n1.via = "env -u PLAYDEAD_STRICT ip netns exec n1"' >remote.toml
-  playdead dead-host 10.0.0.9 --name brief --for 1s --node n1 --nodes remote.toml
-  eventually status_is '.[0].active == false'
-  playdead dead-host 10.0.0.2 --name f --for 5m --node n1 --nodes remote.toml
+test_a_remote_heal_judges_as_a_local_one_does() {
+  echo 'nodes.n1.via = "ip netns exec n1"' >remote.toml
+  remote() { playdead "$@" --node n1 --nodes remote.toml; }
+  remote dead-host 10.0.0.9 --name unused --for 5m
+  remote dead-host 10.0.0.8 --name optional --for 5m --no-require-hits
+  remote dead-host 10.0.0.2 --name f --for 5m
   request
-  ends 0 playdead heal f --nodes remote.toml
+  ends 0 remote heal f optional --json
+  jq -e 'has("evidence") | not' <<<"$said"
+  ends 3 remote heal f
+  says 'f was not active'
   ends 3 playdead heal --nodes remote.toml
-  says 'brief ended early: it expired'
+  says 'unused matched no packets'
+
+  remote dead-host 10.0.0.9 --for 5m
+  ends 0 remote heal --no-require-hits
+  has_no_tables
 }
 
 test_hush_needs_a_server_that_stopped() {
@@ -136,15 +143,97 @@ test_hush_needs_a_server_that_stopped() {
   ends 0 playdead heal --netns n2
 }
 
+wait_until_expired() { eventually status_is 'all(.active | not)'; }
+
+# inject_and_expire: the fault has a hit.
+inject_and_expire() {
+  inject --for 5m "$@"
+  request
+  playdead renew f --for 1ms --netns n1
+  wait_until_expired
+}
+
+test_an_expired_fault_fails_if_it_is_named_or_had_no_hits() {
+  inject_and_expire
+  ends 0 playdead heal --netns n1
+  says 'healed f'
+
+  for selection in f 10.0.0.2 --strict; do
+    inject_and_expire
+    heal_fails 'f ended early: it expired' $selection
+  done
+
+  inject --for 1ms
+  wait_until_expired
+  heal_fails 'f matched no packets'
+}
+
+test_expired_tables_do_not_pile_up_and_their_faults_still_fail() {
+  for name in a b c; do
+    playdead dead-host 10.0.0.9 --netns n1 --name $name --for 1ms --strict
+    wait_until_expired
+    status_is "map(.name) == [\"$name\"]"
+  done
+  ends 3 playdead heal a --netns n1
+  says 'a was not active' --no-require-hits
+}
+
+test_the_table_remembers_that_no_hits_are_required() {
+  for place in "${PLACES[@]}"; do
+    playdead dead-host 10.0.0.2 $place --no-require-hits
+    ends 0 playdead heal $place
+  done
+  inject --no-require-hits --for 1ms
+  wait_until_expired
+  ends 0 playdead heal f --netns n1
+
+  for option in --require-hits --strict; do
+    inject --no-require-hits
+    heal_fails 'matched no packets' $option
+    inject --no-require-hits $option
+    heal_fails 'matched no packets'
+  done
+
+  # The setting belongs to one injection.
+  inject --no-require-hits
+  inject
+  heal_fails 'matched no packets'
+}
+
+test_a_cleanup_has_no_verdict() {
+  inject
+  ends 0 playdead heal f --netns n1 --no-require-hits
+  has_no_tables
+  ends 0 playdead heal f --netns n1 --no-require-hits
+  ends 0 playdead heal --netns n1
+  says 'nothing to heal'
+}
+
+test_a_client_that_only_reads_the_close_gets_the_cure() {
+  start_idle_client
+  playdead dead-process 10.0.0.2:7000 --netns n1
+  heal_fails 'nothing was tested'
+  says 'wrap such a test with `-- COMMAND`'
+}
+
 # tier: slow
-test_an_expired_fault_fails_even_after_another_injection() {
-  inject --for 1s
-  request
-  eventually status_is '.[0].active == false'
-  playdead dead-process 10.0.0.2:7000 --netns n1 --name other
-  request
-  ends 3 playdead heal --netns n1 --json
-  jq -e '(.healed | length) == 2 and (.problems | length) == 1 and (.problems[0] | test("^f .*expired"))' <<<"$said"
+test_one_side_of_a_partition_has_no_verdict_but_the_whole_has() {
+  sed 's/netns = "/via = "ip netns exec /' nodes.toml >remote.toml
+  for file in nodes.toml remote.toml; do
+    playdead partition n1 n2 --nodes $file --for 5m --name split
+    ends 0 playdead heal split --node n1 --nodes $file
+    ends 0 ip netns exec n2 "$PLAYDEAD" heal split
+    has_no_tables
+
+    for nodes in '' '--node n1,n2'; do
+      playdead partition n1 n2 --nodes $file --for 5m
+      ends 3 playdead heal --nodes $file $nodes
+      says 'matched no packets'
+    done
+
+    playdead partition n1 n2 --nodes $file --for 5m --no-require-hits
+    ends 0 playdead heal --nodes $file
+  done
 }
 
 test_a_damaged_or_missing_fault_fails() {
@@ -157,7 +246,7 @@ test_a_damaged_or_missing_fault_fails() {
   request
   ip netns exec n1 nft flush ruleset
   heal_fails 'f was not active' f
-  heal_fails 'no fault was healed'
+  heal_fails 'no fault was healed' --strict
 }
 
 # tier: slow
@@ -183,5 +272,6 @@ test_only_the_healed_faults_are_judged() {
   playdead dead-host 10.0.0.9 --netns n1 --name unused
   request
   ends 0 playdead heal f --netns n1
+  ends 3 playdead heal f --netns n1
   heal_fails 'unused matched no packets'
 }

@@ -33,7 +33,7 @@ with Session(require_hits=True) as session, session.dead_process((peer, 80), net
             with pytest.raises(Error, match="a forked child must start its own Session"):
                 use()
         session.heal()
-        with Session() as own, own.dead_host("10.99.0.3", netns=netns):
+        with Session(require_hits=False) as own, own.dead_host("10.99.0.3", netns=netns):
             if os.fork() == 0:
                 sys.exit()
             assert os.wait()[1] == 0

@@ -64,7 +64,7 @@ def ended_early(request, playdead, link, hosts):
 
     def taken_over(**options):
         fault = hit(link, playdead.dead_host(PEER, netns=link.client, **options))
-        with Session() as other:
+        with Session(require_hits=False) as other:
             other.dead_host(PEER, netns=link.client, replace=True)
         return fault
 

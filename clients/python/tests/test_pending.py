@@ -135,9 +135,9 @@ def test_a_script_asks_again_when_its_session_closes(pytester, ending, verdict, 
     assert events(pytester) == [INJECT, ASK, "healed", "returned", ASK, "collected"]
 
 
-def test_a_session_without_a_with_block_asks_only_once(pytester):
-    assert run_script(prelude("untested") + ENDINGS["with"] + "\nuse(start())").returncode == 0
-    assert events(pytester) == [INJECT, ASK_ONCE, "healed", "collected"]
+def test_a_session_without_a_with_block_asks_again_at_the_exit(pytester):
+    assert run_script(prelude("untested") + ENDINGS["with"] + "\nuse(start())").returncode == 3
+    assert events(pytester) == [INJECT, ASK, "healed", ASK, "collected"]
 
 
 @pytest.mark.parametrize(

@@ -28,7 +28,7 @@ from playdead import Session
 
 with Session(scope="process") as parent:
     if os.fork() == 0:
-        with Session(scope=parent.scope) as child, child.dead_host({SERVER}):
+        with Session(scope=parent.scope, require_hits=False) as child, child.dead_host({SERVER}):
             assert [active["scope"] for active in child.status()] == [f"pid:{{os.getpid()}}"]
         os._exit(0)
     assert os.wait()[1] == 0
@@ -141,7 +141,7 @@ def test_a_fault_without_hits_lists_what_the_process_contacted(playdead, server)
 
 def test_the_default_of_a_session_skips_targets_and_partitions(link):
     own = f"pid:{os.getpid()}"
-    with Session(scope="process") as session:
+    with Session(scope="process", require_hits=False) as session:
         for options, expected in [
             ({}, own),
             ({"scope": None, "netns": None}, own),
@@ -155,7 +155,8 @@ def test_the_default_of_a_session_skips_targets_and_partitions(link):
         with session.partition([[link.client], [link.peer]]):
             assert scopes(session, link.client) == [None]
     for target in ["--netns", link.client], [f"--netns={link.client}"]:
-        with Session(["playdead", "session", *target], scope="process") as session, session.dead_host(PEER):
+        command = ["playdead", "session", *target]
+        with Session(command, scope="process", require_hits=False) as session, session.dead_host(PEER):
             assert scopes(session, link.client) == [None]
 
 

@@ -14,7 +14,7 @@ import os, sys
 from playdead import Session
 
 assert os.getuid() != 0
-with Session() as session:
+with Session(require_hits=False) as session:
     with session.dead_host("{PEER}", netns=sys.argv[1]) as fault:
         print([active["name"] for active in session.status(sys.argv[1])] == [fault.name])
 """

@@ -9,7 +9,7 @@ use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use playdead::linux::netns::NetNs;
-use playdead::{Direction, ErrorKind, Fault, Netns, Partition};
+use playdead::{Direction, ErrorKind, Fault, InjectedFault, Netns, Partition};
 use serde_json::{Value, json};
 use testkit::cli::{playdead, program, stdout_of, timeless};
 use testkit::net::{ip_batch, run_in};
@@ -140,10 +140,7 @@ impl Case {
 fn library(case: &Case) -> Outcome {
     let open = |name: &str| Netns::named(name).unwrap();
     let inject = |fault: Fault| {
-        if case.allow_lockout { fault.allow_lockout() } else { fault }
-            .lease(case.lease)
-            .require_hits(false)
-            .inject(&open("a"))
+        if case.allow_lockout { fault.allow_lockout() } else { fault }.lease(case.lease).inject(&open("a"))
     };
     let injected = match case.request {
         Request::Fault(kind, peer, direction) => {
@@ -155,10 +152,15 @@ fn library(case: &Case) -> Outcome {
                 split_groups(groups).into_iter().map(|group| group.into_iter().map(open).collect()).collect();
             let partition = groups.iter().fold(Partition::new(), Partition::group).name("split").lease(case.lease);
             let partition = if one_way { partition.one_way() } else { partition };
-            if case.allow_lockout { partition.allow_lockout() } else { partition }.require_hits(false).inject()
+            if case.allow_lockout { partition.allow_lockout() } else { partition }.inject()
         }
     };
-    injected.map(|_active| rulesets()).map_err(|error| {
+    let read_and_heal = |active: InjectedFault| {
+        let rules = rulesets();
+        assert!(active.heal().is_err(), "no program has used the fault");
+        rules
+    };
+    injected.map(read_and_heal).map_err(|error| {
         assert_eq!(error.kind(), ErrorKind::Usage, "{error}");
         error.to_string()
     })

@@ -51,7 +51,7 @@ test_it_stays_in_the_foreground_until_it_is_healed_or_its_time_is_over() {
   wait $!
   grep 'link matched .* and dropped 1$' report
   start=$EPOCHREALTIME
-  ends 0 playdead $slow --for 300ms
+  ends 0 playdead $slow --for 300ms --no-require-hits
   says "for 300 ms or until process" "and dropped 0"
   [ $((${EPOCHREALTIME/./} - ${start/./})) -ge 300000 ]
   has_no_rules
@@ -111,7 +111,7 @@ test_a_session_renews_the_fault_counts_its_drops_and_ends_it() {
     echo "$reply"
     jq -e "$2" <<<"$reply"
   }
-  inject='{"do":"inject","kind":"slow:delay=50ms,mtu=500","peers":["10.0.0.1"],"name":"link","for":"1m"}'
+  inject='{"do":"inject","require-hits":false,"kind":"slow:delay=50ms,mtu=500","peers":["10.0.0.1"],"name":"link","for":"1m"}'
   request '{"do":"inject","kind":"slow","peers":["10.0.0.1"]}' '.code == 2'
   request "$inject" .ok
   takes 100

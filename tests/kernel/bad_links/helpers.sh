@@ -54,7 +54,7 @@ slow() { hold --netns "$1" slow "${@:2}"; }
 # hold ARGUMENT...: starts playdead and waits for its fault. Sets $holder to its process and $log to its output.
 hold() {
   log=$(mktemp -p /run)
-  "$PLAYDEAD" "$@" >"$log" 2>&1 &
+  "$PLAYDEAD" "$@" --no-require-hits >"$log" 2>&1 &
   holder=$!
   (eventually grep -q 'active' "$log") || fail "$(cat "$log")"
 }

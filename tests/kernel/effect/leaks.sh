@@ -38,7 +38,7 @@ test_a_leak_names_its_connection_and_fails_only_if_hits_are_required() {
     ends 3 playdead $kind 10.0.0.2:7000 --netns n1 --inside --require-hits -- bash -c "$(read_for 10.0.0.2 3)"
     says 'ended early' '("cat") received' 'from 10.0.0.2:7000 at 10.0.0.1:'
   done
-  ends 0 playdead dead-host fd00::2 --netns n1 --inside -- bash -c "$(read_for fd00::2 3)"
+  ends 0 playdead dead-host fd00::2 --netns n1 --inside --no-require-hits -- bash -c "$(read_for fd00::2 3)"
   says 'warning: ' 'from [fd00::2]:7000 at [fd00::1]:'
 }
 
@@ -55,7 +55,7 @@ test_a_leak_is_found_in_a_flap_and_before_the_end_of_a_lease() {
     sleep 4
     echo '{"do": "outcome", "key": "k", "heal": true}'
   } | playdead session >replies
-  jq -se '.[1].ok | .verdict == "ended-early" and (.early_ends | map(.cause)) == ["leaked"] and .fails == false' replies
+  jq -se '.[1].ok | .verdict == "ended-early" and (.early_ends | map(.cause)) == ["leaked"] and .fails' replies
 }
 
 # 0.2.0 takes a null count for an early end, and its controllers stop renewing a fault whose count is null.
@@ -146,18 +146,18 @@ test_data_in_flight_raises_no_alarm() {
 # tier: slow
 test_known_gaps_are_repeated_beside_the_verdict() {
   as='ip netns exec n2' member server 10.0.0.2:7000
-  ends 0 playdead hung-process 10.0.0.2:7000 --netns n1 --name db --inside -- sh -c 'echo the command has run'
+  ends 0 playdead hung-process 10.0.0.2:7000 --netns n1 --name db --inside --no-require-hits -- sh -c 'echo the command has run'
   [[ $said = *'the command has run'*'known gap of db: the server still executes requests'* ]] || fail "$said"
 
   has_gap='.gaps | any(startswith("the server still executes requests"))'
   playdead --json hung-process 10.0.0.2:7000 --netns n1 --for 1ms | jq -e "$has_gap"
-  playdead --json flap hung-process 10.0.0.2:7000 --netns n1 --down 10ms --up 10ms --cycles 1 |
+  playdead --json flap hung-process 10.0.0.2:7000 --netns n1 --down 10ms --up 10ms --cycles 1 --no-require-hits |
     jq -e "($has_gap) and .verdict == \"untested\""
   printf '%s\n' '{"do": "inject", "kind": "hung-process", "peers": ["10.0.0.2:7000"], "netns": "n1", "key": "k"}' \
     '{"do": "outcome", "key": "k", "heal": true}' | playdead session | jq -se ".[1].ok | $has_gap"
 
   echo 'nodes.far = { via = "ip netns exec n1" }' >far.toml
-  ends 0 playdead hung-process 10.0.0.2:7000 --nodes far.toml --node far --name db -- true
+  ends 0 playdead hung-process 10.0.0.2:7000 --nodes far.toml --node far --name db --no-require-hits -- true
   says 'known gap of db: the server still executes requests'
   ends 0 scenario 'fault = "hung-process 10.0.0.2:7000 --node n1 --name db"' \
     'run.command = "ip netns exec n1 curl -m 1 10.0.0.2:7000 || true"'

@@ -204,8 +204,8 @@ sockets = [socket.socket(type=socket.SOCK_DGRAM) for _ in range(1500)]
 pathlib.Path("ready").touch()
 time.sleep(600)' &
   eventually test -e ready
-  ends 0 prlimit --nofile=256 "$PLAYDEAD" dead-host 10.9.9.9 --scope pid:$! -- true
-  ends 0 prlimit --nofile=256 "$PLAYDEAD" dead-process 127.0.0.1:7010 -- true
+  ends 0 prlimit --nofile=256 "$PLAYDEAD" dead-host 10.9.9.9 --scope pid:$! --no-require-hits -- true
+  ends 0 prlimit --nofile=256 "$PLAYDEAD" dead-process 127.0.0.1:7010 --no-require-hits -- true
   [[ $said != *'known gap'* ]] || fail "$said"
   kill $!
 }

@@ -109,14 +109,14 @@ test_a_held_fault_outlasts_its_lease_and_ends_with_its_holder() {
   says 'owner tables' '100% packet loss'
   has_no_tables
 
-  "$PLAYDEAD" --netns n1 dead-host 10.0.0.2 --hold --name held &
+  "$PLAYDEAD" --netns n1 dead-host 10.0.0.2 --hold --no-require-hits --name held &
   eventually status_is ".[0] | .held and .holder_pid == $!"
   ends 1 playdead --netns n1 renew held --for 1h
   ends 0 playdead --netns n1 heal --no-require-hits
   wait $!
   has_no_tables
 
-  "$PLAYDEAD" --netns n1 dead-host 10.0.0.2 --hold &
+  "$PLAYDEAD" --netns n1 dead-host 10.0.0.2 --hold --no-require-hits &
   eventually status_is '.[0].held'
   kill -KILL $!
   eventually reachable
@@ -126,7 +126,7 @@ test_a_held_fault_outlasts_its_lease_and_ends_with_its_holder() {
 }
 
 test_a_session_can_repeat_its_fault_and_leaves_none_behind() {
-  inject='{"do":"inject","kind":"dead-host","peers":["10.0.0.2"],"name":"db"}'
+  inject='{"do":"inject","require-hits":false,"kind":"dead-host","peers":["10.0.0.2"],"name":"db"}'
   printf '%s\n' "$inject" "$inject" | playdead --netns n1 session >replies
   jq -es 'map(.ok.name) == ["db", "db"]' replies
   has_no_tables
@@ -158,7 +158,7 @@ test_a_flap_outlasts_its_lease_and_ends_with_its_holder() {
   kill -KILL $!
   eventually reachable
   ends 0 playdead --netns n1 heal --no-require-hits
-  ends 0 playdead --netns n1 flap dead-host 10.0.0.2 --down 100ms --up 100ms --cycles 3
+  ends 0 playdead --netns n1 flap dead-host 10.0.0.2 --down 100ms --up 100ms --cycles 3 --no-require-hits
   has_no_tables
 }
 

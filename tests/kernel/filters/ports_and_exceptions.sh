@@ -268,15 +268,15 @@ test_every_entry_point_accepts_exceptions() {
   printf 'nodes.n%s\n' '1.netns = "n1"' '2.netns = "n2"' '3.via = "ip netns exec n3"' >playdead.toml
   cp playdead.toml nodes.toml
   reaches() { echo "ip netns exec $1 ping -c1 -W5 10.0.0.2 && ! ip netns exec $1 ping -c1 -W0.1 10.0.0.254"; }
-  ends 0 playdead dead-host 10.0.0.0/24 --except n2 --netns n1 --privileged -- sh -c "$(reaches n1)"
-  ends 0 playdead flap dead-host 10.0.0.0/24 --except n2 --netns n1 --down 1m --up 1s --privileged -- \
+  ends 0 playdead dead-host 10.0.0.0/24 --except n2 --netns n1 --privileged --no-require-hits -- sh -c "$(reaches n1)"
+  ends 0 playdead flap dead-host 10.0.0.0/24 --except n2 --netns n1 --down 1m --up 1s --privileged --no-require-hits -- \
     sh -c "$(reaches n1)"
-  ends 0 playdead dead-host 10.0.0.0/24 --except n2 --node n3 --privileged -- sh -c "$(reaches n3)"
-  ends 0 scenario "fault = 'dead-host 10.0.0.0/24 --except n2 --node n1'" "run.command = '$(reaches n1)'"
+  ends 0 playdead dead-host 10.0.0.0/24 --except n2 --node n3 --privileged --no-require-hits -- sh -c "$(reaches n3)"
+  ends 0 scenario "fault = 'dead-host 10.0.0.0/24 --except n2 --node n1 --no-require-hits'" "run.command = '$(reaches n1)'"
   sed -i /via/d playdead.toml
-  ends 0 as_tester playdead dead-host 10.0.0.0/24 --except n2 -- \
+  ends 0 as_tester playdead dead-host 10.0.0.0/24 --except n2 --no-require-hits -- \
     sh -c 'playdead probe 10.0.0.2:80 --only connect --expect dead-process'
-  printf '%s\n' '{"do":"inject","kind":"dead-host","peers":["0.0.0.0/0:53"],"except":"10.0.0.9, 10.0.0.8:53"}' \
+  printf '%s\n' '{"do":"inject","require-hits":false,"kind":"dead-host","peers":["0.0.0.0/0:53"],"except":"10.0.0.9, 10.0.0.8:53"}' \
     '{"do":"status"}' |
     playdead session >replies
   jq -en '[inputs][1].ok.document.faults[0].except | map(.peer) | sort == ["10.0.0.8:53", "10.0.0.9"]' replies
@@ -294,7 +294,7 @@ signal.pause()' &
   eventually sh -c 'ip netns exec n1 ss -Htn state established | grep :5000'
   echo "nameserver 10.7.0.53" >resolv.conf
   mount --bind resolv.conf /etc/resolv.conf
-  as_login() { SSH_CONNECTION="10.1.0.4 5000 10.0.0.1 22" ip netns exec n1 playdead "$@" -- true; }
+  as_login() { SSH_CONNECTION="10.1.0.4 5000 10.0.0.1 22" ip netns exec n1 playdead "$@" --no-require-hits -- true; }
   while read -r fault; do
     ends 2 as_login $fault
     says "would cut off the SSH connection" "--except 10.0.0.1:22"

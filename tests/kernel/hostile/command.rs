@@ -29,7 +29,7 @@ fn assert_has_none(has: &BTreeMap<String, String>) {
 
 fn under(segment: &Segment, verb: &str, options: &[&str], script: &str) -> Output {
     let mut command = at(segment, At::Client);
-    command.args(verb.split(' ')).args(options).args(["--", "sh", "-c", script]).output().unwrap()
+    command.args(verb.split(' ')).args(options).args(["--no-require-hits", "--", "sh", "-c", script]).output().unwrap()
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn by_sudo_a_command_is_the_callers_own() {
     let segment = Segment::new();
     let (scratch, client) = (Scratch::new(&segment), segment.name(At::Client));
     let user = User::new(&segment, &scratch);
-    let place = ["--netns", &client, "dead-host", "10.99.0.2"];
+    let place = ["--netns", &client, "dead-host", "10.99.0.2", "--no-require-hits"];
     let run = |options: &[&str], script: &str| user.sudo(&[&place[..], options, &["--", "sh", "-c", script]].concat());
     let has = shown(&stdout_of(&run(&[], SHOW)));
     assert_has_none(&has);
@@ -184,7 +184,7 @@ fn by_sudo_the_steps_of_a_scenario_are_the_callers_own_and_so_is_its_record() {
 /// In a user namespace of one's own there is nobody else to become, whoever once called sudo.
 #[test]
 fn in_a_user_namespace_a_command_stays_who_it_is() {
-    let script = format!("$0 dead-host 127.0.0.9 -- sh -c '{SHOW}'");
+    let script = format!("$0 dead-host 127.0.0.9 --no-require-hits -- sh -c '{SHOW}'");
     let mut command = Command::new("unshare");
     command.args(["-Urn", "sh", "-c", &script]).arg(playdead().get_program()).env("SUDO_UID", "65534");
     let has = shown(&stdout_of(&command.output().unwrap()));
@@ -198,11 +198,11 @@ fn who_called_sudo_is_not_guessed() {
     let segment = Segment::new();
     for named in ["", "x", "-1", "1000x", "99999999999", "4000000000"] {
         let mut command = at(&segment, At::Client);
-        command.args("dead-host 10.99.0.2 -- true".split(' ')).env("SUDO_UID", named);
+        command.args("dead-host 10.99.0.2 --no-require-hits -- true".split(' ')).env("SUDO_UID", named);
         let said = assert_refused(&command.output().unwrap(), &[1], named);
         assert!(said.contains(&format!("SUDO_UID={named}: no such user")), "{said}");
         let mut asked = at(&segment, At::Client);
-        asked.args("dead-host 10.99.0.2 --user nobody -- true".split(' ')).env("SUDO_UID", named);
+        asked.args("dead-host 10.99.0.2 --user nobody --no-require-hits -- true".split(' ')).env("SUDO_UID", named);
         assert!(asked.output().unwrap().status.success(), "{asked:?}");
     }
     assert_eq!(segment.listed(At::Client), "");

@@ -86,7 +86,7 @@ fn a_device_may_be_called_anything() {
 fn a_device_whose_name_is_no_text_is_covered_or_the_fault_is_refused() {
     let segment = Segment::new();
     let client = segment.name(At::Client);
-    segment.playdead(At::Client, "dead-host 10.99.0.2 --name before");
+    segment.playdead(At::Client, "dead-host 10.99.0.2 --name before --no-require-hits");
     let script = format!(
         "name=$(printf 'e\\377\\376'); ip -n {client} link add name \"$name\" type bridge
          ip -n {client} address add 10.98.0.1/24 dev \"$name\""

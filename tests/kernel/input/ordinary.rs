@@ -200,7 +200,7 @@ fn a_usage_error_gives_the_reason_and_no_password() {
 fn a_session_error_gives_the_reason_and_no_password() {
     let segment = Segment::new();
     let inject = |field: &str, value: Value| {
-        let mut request = json!({ "do": "inject", "kind": "dead-host", "peers": ["10.99.0.2"] });
+        let mut request = json!({ "do": "inject", "require-hits": false, "kind": "dead-host", "peers": ["10.99.0.2"] });
         request[field] = value;
         request
     };

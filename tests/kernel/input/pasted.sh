@@ -184,7 +184,7 @@ test_a_suggested_command_runs_as_printed() {
   suggested() { sed -n "s/.*$1.*/\\1/p" <<<"$said"; }
   for name in 'my ns' 'a   b' "it's" '$(touch ran);*' -x $'a\tb\n1' 'é'; do
     ip netns add "$name"
-    ends 0 playdead dead-host 10.0.0.9 "--netns=$name" --name x
+    ends 0 playdead dead-host 10.0.0.9 "--netns=$name" --name x --no-require-hits
     ends 0 playdead heal --no-require-hits
     ends 0 bash -c "$(suggested 'run `\(.*\)`')"
     says "healed x"
@@ -201,7 +201,7 @@ test_a_suggested_command_runs_as_printed() {
   cd ..
 
   ip netns add 'two  spaces'
-  ends 4 as_tester playdead dead-host 10.0.0.9 --netns 'two  spaces' --privileged -- true
+  ends 4 as_tester playdead dead-host 10.0.0.9 --netns 'two  spaces' --privileged --no-require-hits -- true
   ends 0 bash -c "$(suggested 'run: sudo \(.*\)')"
   ends 4 as_tester playdead dead-host 10.0.0.9 --privileged -- sh -c $'true\ndb --password s3cret'
   says sudo

@@ -287,7 +287,7 @@ fn what_people_type_first_is_understood() {
     let segment = Segment::new();
     for (line, says) in [
         ("dead-process http://10.99.0.2:2379/health?serializable=true", "10.99.0.2:2379"),
-        ("dead-host 10.99.0.3,10.99.0.4 --name two", "10.99.0.3, 10.99.0.4"),
+        ("dead-host 10.99.0.3,10.99.0.4 --name two --no-require-hits", "10.99.0.3, 10.99.0.4"),
         ("list", "10.99.0.2:2379"),
         ("ls", "10.99.0.4"),
         ("undo two", "healed two"),

@@ -43,11 +43,11 @@ test_the_fault_ends_with_a_command_that_exits_before_the_planned_end() {
 # tier: slow
 test_a_command_that_exits_before_the_injection_has_tested_nothing() {
   for run in "${both[@]}"; do
-    ends 0 $run $fault --after 1h -- true
+    ends 0 $run $fault --after 1h --no-require-hits -- true
     says "nothing was tested"
     ends 3 $run $fault --after 1h --require-hits -- true
     ends 7 $run $fault --after 1h --require-hits -- sh -c 'exit 7'
-    ends 127 $run $fault --after 1h -- ./no-such-program
+    ends 127 $run $fault --after 1h --no-require-hits -- ./no-such-program
     ends 3 $run $fault --after 1h --require-hits -- bash -c 'trap "exit 0" TERM; kill $PPID; while sleep 0.05; do :; done'
     says "a signal arrived before the fault was injected"
   done
@@ -56,7 +56,7 @@ test_a_command_that_exits_before_the_injection_has_tested_nothing() {
 
 # tier: slow
 test_a_signal_cancels_the_injection_even_if_the_command_ignores_it() {
-  ends 0 playdead $fault --after 2s -- bash -c '. ./phases; trap "" TERM; kill $PPID; sleep 2.5; answers'
+  ends 0 playdead $fault --after 2s --no-require-hits -- bash -c '. ./phases; trap "" TERM; kill $PPID; sleep 2.5; answers'
   says "nothing was tested"
   has_no_rules
 }
@@ -115,7 +115,7 @@ test_flapping_and_then_begin_after_the_delay() {
     ends 0 $run $fault --after 100ms --down 1h --up 1s --for 2s --require-hits -- bash -c '. ./phases; fails; recovers'
     says "was active once"
     rm -f stopped
-    ends 0 $run hush 10.0.0.1:80 --after 100ms --then 'touch stopped' -- sh -c 'until [ -e stopped ]; do sleep 0.05; done'
+    ends 0 $run hush 10.0.0.1:80 --after 100ms --then 'touch stopped' --no-require-hits -- sh -c 'until [ -e stopped ]; do sleep 0.05; done'
   done
   has_no_rules
 }
@@ -139,7 +139,7 @@ test_without_a_command_playdead_waits_in_the_foreground() {
   fails
   playdead heal --no-require-hits
   start=$EPOCHREALTIME
-  ends 0 playdead $fault --hold --for 500ms
+  ends 0 playdead $fault --hold --no-require-hits --for 500ms
   says "for 500 ms or until process"
   [ $((${EPOCHREALTIME/./} - ${start/./})) -ge 500000 ]
   ends 124 timeout 0.3 playdead $fault --after 1h

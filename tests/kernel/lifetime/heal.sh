@@ -67,7 +67,7 @@ test_a_peer_stands_for_the_faults_that_are_about_it_alone() {
 
 test_a_holder_that_was_stopped_lets_go_too() {
   ip netns add one
-  "$PLAYDEAD" --netns one dead-host 10.0.0.1 --hold --name held >/run/held &
+  "$PLAYDEAD" --netns one dead-host 10.0.0.1 --hold --no-require-hits --name held >/run/held &
   holder=$!
   eventually [ -s /run/held ]
   kill -STOP "$holder"
@@ -158,7 +158,7 @@ test_a_fault_that_may_lock_out_has_an_end_and_a_holder_says_who_ended_it() {
   says "for 10 min"
   ends 0 playdead --netns one dead-host 10.0.0.2
   says "until healed"
-  "$PLAYDEAD" --netns one dead-host 10.0.0.3 --hold --name held >/run/held 2>&1 &
+  "$PLAYDEAD" --netns one dead-host 10.0.0.3 --hold --no-require-hits --name held >/run/held 2>&1 &
   holder=$!
   eventually grep -q "(name: held)" /run/held
   ends 0 playdead --netns one heal --no-require-hits held

@@ -47,7 +47,7 @@ fn a_held_fault_goes_with_a_process_that_is_killed() {
 fn signals_that_end_a_hold_heal_it_and_are_success() {
     for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT] {
         let segment = Segment::new();
-        let held = segment.hold(At::Client, &format!("{DEAD} --hold"));
+        let held = segment.hold(At::Client, &format!("{DEAD} --hold --no-require-hits"));
         held.send(signal);
         segment.wait_until_healed(At::Client);
         assert_eq!(held.end().code(), Some(0), "{signal}");
@@ -59,7 +59,11 @@ fn signals_that_end_a_hold_heal_it_and_are_success() {
 fn a_hold_under_nohup_outlives_the_terminal() {
     let segment = Segment::new();
     let mut nohup = Command::new("nohup");
-    nohup.arg(playdead().get_program()).args(["--netns", &segment.name(At::Client)]).args(words(DEAD)).arg("--hold");
+    nohup
+        .arg(playdead().get_program())
+        .args(["--netns", &segment.name(At::Client)])
+        .args(words(DEAD))
+        .args(["--hold", "--no-require-hits"]);
     let held = segment.hold_by(At::Client, nohup);
     held.send(Signal::SIGHUP);
     let status = std::fs::read_to_string(format!("/proc/{}/status", held.child.id())).unwrap();
@@ -75,7 +79,7 @@ fn a_hold_under_nohup_outlives_the_terminal() {
 #[test]
 fn healing_what_another_process_holds_returns_when_it_is_gone() {
     let segment = Segment::new();
-    for (lifetime, code) in [("--hold", 0), ("-- sleep 3600", 128 + 15)] {
+    for (lifetime, code) in [("--hold --no-require-hits", 0), ("-- sleep 3600", 128 + 15)] {
         let held = segment.hold(At::Client, &format!("{DEAD} --name held {lifetime}"));
         let other = segment.run(At::Client, "heal --no-require-hits somebody-else");
         assert!(other.status.code() == Some(3) && !segment.listed(At::Client).is_empty(), "{other:?}");
@@ -150,7 +154,7 @@ fn killed_at_any_moment_it_leaves_the_whole_fault_or_none() {
 #[test]
 fn a_held_fault_of_a_namespace_that_is_deleted_goes_with_it() {
     let segment = Segment::new();
-    let held = segment.hold(At::Switch, &format!("{DEAD} --hold"));
+    let held = segment.hold(At::Switch, &format!("{DEAD} --hold --no-require-hits"));
     ip(&["netns", "del", &segment.name(At::Switch)]);
     held.send(Signal::SIGTERM);
     assert_eq!(held.end().code(), Some(0));

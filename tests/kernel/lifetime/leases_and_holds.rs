@@ -160,7 +160,7 @@ fn a_renewed_lease_lasts_from_the_renewal_on() {
 fn the_fault_lasts_as_long_as_the_command_whose_exit_code_comes_through() {
     let alone = Alone::new();
     for (script, code) in [("exit 0", 0), ("exit 7", 7), ("kill -9 $$", 137), ("kill -TERM $$", 143)] {
-        let ran = alone.playdead(&["dead-host", PEER, "--", "sh", "-c", script]);
+        let ran = alone.playdead(&["dead-host", PEER, "--no-require-hits", "--", "sh", "-c", script]);
         assert_eq!(ran.status.code(), Some(code), "{script}: {ran:?}");
         assert!(!alone.bites(), "{script}");
     }
@@ -170,7 +170,7 @@ fn the_fault_lasts_as_long_as_the_command_whose_exit_code_comes_through() {
     let not_executable = alone.playdead(&["dead-host", PEER, "--", "/etc/passwd"]);
     assert_eq!(not_executable.status.code(), Some(126));
     assert!(!said(&not_executable).contains("matched no packets"), "{not_executable:?}");
-    let mut running = alone.hold(&["dead-host", PEER, "--", "cat"]);
+    let mut running = alone.hold(&["dead-host", PEER, "--no-require-hits", "--", "cat"]);
     // `wait` closes the input of `cat`.
     assert!(running.wait().unwrap().success());
     assert!(!alone.bites());
@@ -282,14 +282,14 @@ fn a_fault_that_met_no_packet_is_told_to_have_tested_nothing() {
     let under = |options: &[&str], script: &str| {
         alone.playdead(&[&["dead-host", "127.0.0.9"], options, &["--", "sh", "-c", script]].concat())
     };
-    let missed = under(&[], "exit 0");
+    let missed = under(&["--no-require-hits"], "exit 0");
     assert!(missed.status.success() && said(&missed).contains("warning: dead-host-"), "{missed:?}");
     assert!(said(&missed).contains("matched no packets, so nothing was tested"), "{missed:?}");
-    assert_eq!(under(&["--require-hits"], "exit 0").status.code(), Some(3));
+    assert_eq!(under(&[], "exit 0").status.code(), Some(3));
     // What the command says goes before.
-    assert_eq!(under(&["--require-hits"], "exit 7").status.code(), Some(7));
+    assert_eq!(under(&[], "exit 7").status.code(), Some(7));
     let ping = format!("ip netns exec {} ping -c 1 -W 1 127.0.0.9 >/dev/null || true", alone.name);
-    let met = under(&["--require-hits", "--privileged"], &ping);
+    let met = under(&["--privileged"], &ping);
     assert!(met.status.success() && said(&met).contains(" matched 1 packet to the peer"), "{met:?}");
 }
 

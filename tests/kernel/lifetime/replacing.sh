@@ -58,7 +58,7 @@ release() {
 # `slow` needs owner tables, so only the next test covers the kernel fallback.
 # tier: slow
 test_a_shell_changes_the_delay_of_a_running_slow_fault() {
-  request='{"do": "inject", "kind": "slow:delay=1ms", "peers": ["10.0.0.2"], "netns": "n1", "name": "lat", "key": "k"}'
+  request='{"do": "inject", "require-hits": false, "kind": "slow:delay=1ms", "peers": ["10.0.0.2"], "netns": "n1", "name": "lat", "key": "k"}'
   session() {
     {
       echo "$request"
@@ -72,7 +72,7 @@ test_a_shell_changes_the_delay_of_a_running_slow_fault() {
     echo "$old, replaced by $new"
     start old $old
     ip netns exec n1 ping -qc1 -W20 10.0.0.2 >/dev/null
-    start new $new --delay 150ms --replace
+    start new $new --delay 150ms --replace --no-require-hits
     [[ $old != *--hold ]] || exits old $code
     [[ $old = *--hold ]] || release old $code
     has_only lat
@@ -82,17 +82,17 @@ test_a_shell_changes_the_delay_of_a_running_slow_fault() {
     exits new 0
     has_no_rules
   done <<END
-0|$slow $here --delay 1ms --hold|$slow $here
-0|$slow $here --delay 1ms -- pause|$slow $here
+0|$slow $here --delay 1ms --hold --no-require-hits|$slow $here
+0|$slow $here --delay 1ms --no-require-hits -- pause|$slow $here
 3|$slow $here --delay 1ms --require-hits -- pause|$slow $here
-0|as_tester $slow $here --delay 1ms --hold|as_tester $slow $here
-0|as_tester $slow $here --delay 1ms -- pause|$slow $here
+0|as_tester $slow $here --delay 1ms --hold --no-require-hits|as_tester $slow $here
+0|as_tester $slow $here --delay 1ms --no-require-hits -- pause|$slow $here
 3|as_tester $slow $here --delay 1ms --require-hits -- pause|as_tester $slow $here
 0|session env|$slow $here
 0|session as_tester|as_tester $slow $here
-0|$slow $far --delay 1ms -- pause|$slow $far
+0|$slow $far --delay 1ms --no-require-hits -- pause|$slow $far
 3|$slow $far --delay 1ms --require-hits -- pause|$slow $far
-0|$slow $far --delay 1ms --hold|$slow $far
+0|$slow $far --delay 1ms --hold --no-require-hits|$slow $far
 END
   [ $failed = 0 ]
 }
@@ -117,7 +117,7 @@ while True:
     start old $old
     eventually sh -c 'playdead status --netns n1 --json | jq -en "input.faults[0].active"'
     before=$(received)
-    start new $new --replace --hold
+    start new $new --replace --hold --no-require-hits
     [[ $old = *pause ]] || exits old $code
     [[ $old != *pause ]] || release old $code
     has_only cut
@@ -127,20 +127,20 @@ while True:
     has_no_rules
     eventually has_received_more $before
   done <<END
-0|$dead $here --hold|$dead $here
-0|$dead $here -- pause|$dead $here
+0|$dead $here --hold --no-require-hits|$dead $here
+0|$dead $here --no-require-hits -- pause|$dead $here
 3|$dead $here --require-hits -- pause|$dead $here
-0|${dead/cut/overlapping} $here --hold|$dead $here
-0|as_tester $dead $here --hold|as_tester $dead $here
-0|$dead $here --up 1m --down 1m|$dead $here
+0|${dead/cut/overlapping} $here --hold --no-require-hits|$dead $here
+0|as_tester $dead $here --hold --no-require-hits|as_tester $dead $here
+0|$dead $here --up 1m --down 1m --no-require-hits|$dead $here
 3|$dead $here --up 1m --down 1m --require-hits -- pause|$dead $here
-0|$split --nodes nodes.toml --hold|$split --nodes nodes.toml
+0|$split --nodes nodes.toml --hold --no-require-hits|$split --nodes nodes.toml
 3|as_tester $split --nodes nodes.toml --require-hits -- pause|as_tester $split --nodes nodes.toml
-0|env PLAYDEAD_KERNEL_LACKS=owner $dead $here --hold|env PLAYDEAD_KERNEL_LACKS=owner $dead $here
-0|env PLAYDEAD_KERNEL_LACKS=owner $dead $here -- pause|env PLAYDEAD_KERNEL_LACKS=owner $dead $here
+0|env PLAYDEAD_KERNEL_LACKS=owner $dead $here --hold --no-require-hits|env PLAYDEAD_KERNEL_LACKS=owner $dead $here
+0|env PLAYDEAD_KERNEL_LACKS=owner $dead $here --no-require-hits -- pause|env PLAYDEAD_KERNEL_LACKS=owner $dead $here
 3|$dead $far --require-hits -- pause|$dead $far
-0|$dead $far -- pause|$dead $far
-0|$dead $far --hold|$dead $far
+0|$dead $far --no-require-hits -- pause|$dead $far
+0|$dead $far --hold --no-require-hits|$dead $far
 END
   [ $failed = 0 ]
 }
@@ -169,7 +169,7 @@ test_a_fault_that_the_library_holds_is_neither_replaced_nor_healed() {
 # `heal` would terminate the holder's command.
 # tier: slow
 test_the_error_for_a_taken_name_does_not_advise_heal() {
-  start old playdead slow 10.0.0.2 --delay 1ms --name lat $here -- pause
+  start old playdead slow 10.0.0.2 --delay 1ms --name lat $here --no-require-hits -- pause
   for user in env as_tester; do
     for fault in 'slow 10.0.0.2 --delay 2ms --name lat' 'dead-host 10.0.0.9 --name lat'; do
       for place in "$here" "$far"; do

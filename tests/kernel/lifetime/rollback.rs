@@ -161,7 +161,7 @@ fn of_two_who_hold_one_name_the_later_is_told_who_was_first() {
     let segment = Segment::new();
     for round in 0..10 {
         let hold = |_| {
-            let mut command = command(&segment, "dead-host 10.99.0.2 --name one --hold");
+            let mut command = command(&segment, "dead-host 10.99.0.2 --name one --hold --no-require-hits");
             command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap()
         };
         let mut both: Vec<_> = (0..2).map(hold).collect();
@@ -187,7 +187,7 @@ fn a_fault_does_not_change_its_lifetime_by_accident() {
             assert!(said(&output).contains("--replace"), "{output:?}");
         }
         segment.playdead(At::Client, &format!("dead-host 10.99.0.2 {before}"));
-        segment.playdead(At::Client, "dead-host 10.99.0.2 --replace -- true");
+        segment.playdead(At::Client, "dead-host 10.99.0.2 --replace --no-require-hits -- true");
         assert_eq!(segment.listed(At::Client), "");
     }
 }

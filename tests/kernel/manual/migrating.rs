@@ -177,7 +177,7 @@ impl Drop for Link {
 /// Asserts what the client observes under a rule or command of the page.
 fn check(link: &Link, command: &str) {
     if command == "iptables -F" || command == "playdead heal" {
-        link.run("iptables -A OUTPUT -p tcp --dport 80 -j REJECT; playdead dead-host db:5432");
+        link.run("iptables -A OUTPUT -p tcp --dport 80 -j REJECT; playdead dead-host db:5432 --no-require-hits");
         link.run(command);
         let is_heal = command == "playdead heal";
         link.assert_connect(OTHER_PORT, is_heal.then_some(ConnectionRefused));

@@ -277,15 +277,15 @@ test_the_rules_on_the_node_fall_back_on_an_old_kernel() {
   node bridged
   publish
   export PLAYDEAD_KERNEL_LACKS=all
-  ends 0 playdead dead-host 10.0.0.3:8080 --netns n1 -- true
+  ends 0 playdead dead-host 10.0.0.3:8080 --netns n1 --no-require-hits -- true
   says "can reach another backend"
-  "$PLAYDEAD" dead-host 10.0.0.3 --netns n1 --hold &
+  "$PLAYDEAD" dead-host 10.0.0.3 --netns n1 --hold --no-require-hits &
   eventually is dead-host on_node
   # Together these outlast the lease that stands in for an owner table.
   for _ in 1 2 3; do is TimeoutError ask 1 10.96.0.1 81; done
   kill -KILL $!
   eventually is n3 ask 1 10.96.0.1 81
-  "$PLAYDEAD" flap dead-process 10.0.0.3:8080 --netns n1 --down 1s --up 1s &
+  "$PLAYDEAD" flap dead-process 10.0.0.3:8080 --netns n1 --down 1s --up 1s --no-require-hits &
   for expected in ConnectionRefusedError n3 ConnectionRefusedError; do eventually is $expected ask 1 10.96.0.1 81; done
   kill $!
   wait $!

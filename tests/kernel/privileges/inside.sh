@@ -30,15 +30,15 @@ END
     ends 0 $prefix dead-host n1:9 --nodes nodes.toml --node n2 --inside --require-hits -- send n1
     ends 3 $prefix dead-host n1:9 --nodes nodes.toml --node n2 --inside --require-hits -- send n3
     [[ $said != *'add --inside'* ]]
-    ends 0 $prefix hush 10.0.0.1:80 --netns n2 --inside --then 'ip -br link show br0' -- where
+    ends 0 $prefix hush 10.0.0.1:80 --netns n2 --inside --then 'ip -br link show br0' --no-require-hits -- where
     says br0 "in 10.0.0.2"
-    ends 42 $prefix dead-host 10.0.0.1 --netns n2 --inside -- sh -c 'exit 42'
-    ends 127 $prefix dead-host 10.0.0.1 --netns n2 --inside -- ./no-such-program
+    ends 42 $prefix dead-host 10.0.0.1 --netns n2 --inside --no-require-hits -- sh -c 'exit 42'
+    ends 127 $prefix dead-host 10.0.0.1 --netns n2 --inside --no-require-hits -- ./no-such-program
   done
   ends 0 as_tester playdead dead-host 10.0.0.1 --netns n2 --at "$(date -u -d '+4 sec' +%FT%TZ)" --inside --require-hits -- send 10.0.0.1
   ends 3 playdead dead-host 10.0.0.1:9 --netns n2 --require-hits -- true
   says 'add --inside'
-  ends 0 as_tester sudo "$PLAYDEAD" dead-host 10.0.0.1 --netns n2 --inside --privileged -- where
+  ends 0 as_tester sudo "$PLAYDEAD" dead-host 10.0.0.1 --netns n2 --inside --privileged --no-require-hits -- where
   says "root in 10.0.0.2"
   [[ $said != *"$none"* ]]
   has_no_rules
@@ -51,11 +51,11 @@ test_without_a_prefix_the_command_keeps_its_environment_input_and_signals() {
   inside='playdead dead-host 10.0.0.1 --netns n2 --inside'
   show='env | sort; id; pwd; umask; grep -E "^(Cap|NoNew|SigBlk)" /proc/self/status; cat'
   as_tester sh -c "$show" <<<input >direct
-  as_tester $inside -- sh -c "$show" <<<input >wrapped
+  as_tester $inside --no-require-hits -- sh -c "$show" <<<input >wrapped
   diff direct wrapped
-  [ "$(as_tester $inside -- ls /proc/self/fd | xargs)" = '0 1 2 3' ]
+  [ "$(as_tester $inside --no-require-hits -- ls /proc/self/fd | xargs)" = '0 1 2 3' ]
 
-  as_tester $inside -- bash -c 'trap "exit 9" TERM; touch ready; while sleep 0.05; do :; done' &
+  as_tester $inside --no-require-hits -- bash -c 'trap "exit 9" TERM; touch ready; while sleep 0.05; do :; done' &
   eventually test -e ready
   kill $!
   code=0
@@ -69,7 +69,7 @@ test_without_a_prefix_the_command_keeps_its_environment_input_and_signals() {
   }
   usermod --password "$(openssl passwd -6 secret)" tester
   sudoers 'tester ALL=(ALL) ALL' "tester ALL=(root) NOPASSWD: $PLAYDEAD session"
-  ends 130 script -qefc "exec as_tester $inside -- sh client" screen < <(
+  ends 130 script -qefc "exec as_tester $inside --no-require-hits -- sh client" screen < <(
     type_after 'password for tester' 'secret\n'
     type_after ready 'hello\n'
     type_after 'got hello' '\003'

@@ -10,11 +10,11 @@ test_command_keeps_the_callers_environment_streams_and_exit_code() {
   umask 027
   show='env | sort; id; pwd; umask; ulimit -n; ls /proc/self/fd; grep -E "^(Cap|NoNew|SigBlk)" /proc/self/status; cat'
   as_tester sh -c "$show" <<<input >direct
-  as_tester playdead dead-host 10.0.0.1 -- sh -c "$show" <<<input >wrapped
+  as_tester playdead dead-host 10.0.0.1 --no-require-hits -- sh -c "$show" <<<input >wrapped
   diff direct wrapped
-  ends 42 as_tester playdead dead-host 10.0.0.1 -- sh -c 'exit 42'
-  ends 127 as_tester playdead dead-host 10.0.0.1 -- ./no-such-program
-  SUDO_UID=$(id -u tester) ends 127 env PATH=/run/bin playdead dead-host 10.0.0.1 -- pytest
+  ends 42 as_tester playdead dead-host 10.0.0.1 --no-require-hits -- sh -c 'exit 42'
+  ends 127 as_tester playdead dead-host 10.0.0.1 --no-require-hits -- ./no-such-program
+  SUDO_UID=$(id -u tester) ends 127 env PATH=/run/bin playdead dead-host 10.0.0.1 --no-require-hits -- pytest
   says "sudo replaces your PATH"
   ends 3 as_tester playdead dead-host 10.0.0.1 --require-hits -- true
   ends 0 as_tester playdead dead-host 10.0.0.1 --require-hits -- \
@@ -30,10 +30,10 @@ test_output_and_exit_code_equal_those_of_root() {
   stable() { jq -RS 'fromjson? // "text" | objects | del(.. | objects | .since, .took_ms, .spread_ms, .start_monotonic_ms,
             .edges, .late_ms, .timer_ms, .drift_ms, .places)' <<<"$said"; }
   while read -r fault; do
-    ends 0 playdead --json $fault -- true
+    ends 0 playdead --json $fault --no-require-hits -- true
     stable >root.json
     grep -q '"name"' root.json
-    ends 0 as_tester playdead --json $fault -- true
+    ends 0 as_tester playdead --json $fault --no-require-hits -- true
     stable | diff root.json -
   done <<END
 dead-process 10.0.0.1:80 --open-connections reset --connects-to 81 --netns n2 --netns n3
@@ -105,16 +105,16 @@ test_denial_prints_a_sudoers_line_that_works() {
   ends 4 as_tester "$program" dead-host 10.0.0.1 -- touch ran
   [ ! -e ran ]
   rule="tester ALL${said##*tester ALL}"
-  request='{"do": "inject", "kind": "dead-host", "peers": ["10.0.0.1"]}'
+  request='{"do": "inject", "require-hits": false, "kind": "dead-host", "peers": ["10.0.0.1"]}'
   as_tester "$program" session <<<"$request" | jq -en --arg rule "$rule" \
     'input | .code == 4 and (.error | endswith($rule) and (contains("use sudo") | not))'
   sudoers "$rule"
-  ends 0 as_tester "$program" dead-host 10.0.0.1 -- true
+  ends 0 as_tester "$program" dead-host 10.0.0.1 --no-require-hits -- true
   as_tester "$program" session <<<"$request" | jq -en input.ok
 
   # A rule for the installed playdead also serves a copy elsewhere.
   sudoers 'Defaults secure_path=/run/bin' 'tester ALL=(root) NOPASSWD: /run/bin/playdead session'
-  ends 0 as_tester "$program" dead-host 10.0.0.1 -- true
+  ends 0 as_tester "$program" dead-host 10.0.0.1 --no-require-hits -- true
   # Older releases reject unknown requests like this.
   rm /run/bin/playdead
   printf '%s\n' '#!/bin/sh' "jq -c --unbuffered '{error: .do, code: 2}'" >/run/bin/playdead
@@ -206,7 +206,7 @@ time.sleep(600)' &
       eventually test -e ready
       open='ss -Htn state established sport 7000 | wc -l'
       [ "$(sh -c "$open")" = 400 ]
-      ends 0 $user playdead $kind 127.0.0.9:7000 --up 1m --down 1m -- sh -c "echo open: \$($open)."
+      ends 0 $user playdead $kind 127.0.0.9:7000 --up 1m --down 1m --no-require-hits -- sh -c "echo open: \$($open)."
       says 'open: 0.'
       pkill -P $!
       kill $!

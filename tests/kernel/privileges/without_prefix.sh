@@ -26,7 +26,7 @@ test_subcommands_print_the_same_json_as_for_root() {
   is_active() { playdead status --netns n1 --json | jq -e '.faults[0].active'; }
   # held COMMAND...: the holder must exit with 0 after the command.
   held() {
-    $user playdead --json dead-host 10.0.0.2 --netns n1 --hold >holder &
+    $user playdead --json dead-host 10.0.0.2 --netns n1 --hold --no-require-hits >holder &
     eventually test -s holder
     "$@"
     wait $!
@@ -61,8 +61,8 @@ held pd heal --no-require-hits --netns n1
 pd dead-host 10.0.0.2 --netns n1 --for 1h; is_active
 pd dead-host 10.0.0.2 --netns n1; is_active
 pd partition n1 n2 --nodes nodes.toml --for 1h; pd status --nodes nodes.toml; pd heal --no-require-hits --nodes nodes.toml; has_no_rules
-pd slow 10.0.0.2 --netns n1 --delay 5ms --for 100ms; has_no_rules
-pd dead-host 10.0.0.2 --netns n1 --up 50ms --down 50ms --cycles 2; has_no_rules
+pd slow 10.0.0.2 --netns n1 --delay 5ms --for 100ms --no-require-hits; has_no_rules
+pd dead-host 10.0.0.2 --netns n1 --up 50ms --down 50ms --cycles 2 --no-require-hits; has_no_rules
 pd dead-host 10.0.0.2 --netns n1 --for 1h --at "$(date -ud '+3 sec' +%FT%T.%NZ)"; is_active
 pd dead-host 10.0.0.2 --netns n1 --dry-run; has_no_rules
 leased; pd status; pd status --netns n1

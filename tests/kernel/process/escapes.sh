@@ -36,7 +36,7 @@ test_localhost_is_both_loopback_addresses() {
   done
   ends 28 playdead dead-host LOCALHOST. --privileged -- $get -m 1
   ends 7 playdead dead-process localhost:8000 --privileged -- $get
-  ends 0 playdead dead-host '0.0.0.0/0:8000' '[::/0]:8000' --except localhost --privileged -- \
+  ends 0 playdead dead-host '0.0.0.0/0:8000' '[::/0]:8000' --except localhost --privileged --no-require-hits -- \
     curl -sfo /dev/null -m 60 'http://[::1]:8000/'
 }
 
@@ -191,7 +191,7 @@ test_a_refused_fault_moves_no_process() {
     SSH_CONNECTION=$login ends 2 playdead $fault --privileged -- true
     says 'would cut off the SSH connection'
     [ "$(stat -c %Y "$cgroup")" = 1 ]
-    SSH_CONNECTION=$login ends 0 playdead $fault --allow-lockout --privileged -- true
+    SSH_CONNECTION=$login ends 0 playdead $fault --allow-lockout --privileged --no-require-hits -- true
     [ "$(stat -c %Y "$cgroup")" != 1 ]
   done
 }

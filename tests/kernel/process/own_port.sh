@@ -45,7 +45,7 @@ test_the_server_fails_at_all_its_addresses_for_local_and_outside_clients() {
   done
   all_clients 0 "$DEADLINE"
   ends 7 playdead dead-process :8001 --require-hits -- curl -s 127.0.0.9:8001
-  ends 0 playdead dead-host :8000-8001 --except :8001 -- curl -sm "$DEADLINE" 127.0.0.9:8001
+  ends 0 playdead dead-host :8000-8001 --except :8001 --no-require-hits -- curl -sm "$DEADLINE" 127.0.0.9:8001
   ends 0 playdead unreachable :8000 --dry-run
   says 'no effect on loopback'
 }
@@ -95,8 +95,8 @@ login = socket.create_connection(('$server', 22), source_address=('$client', 500
     done
     ends 0 over_ssh session <<<'{"do":"inject","kind":"dead-host","peers":":22"}'
     says 'would cut off the SSH'
-    ends 0 over_ssh dead-host :1-9000 --except :22 -- true
-    ends 0 over_ssh dead-host :22 --allow-lockout -- true
+    ends 0 over_ssh dead-host :1-9000 --except :22 --no-require-hits -- true
+    ends 0 over_ssh dead-host :22 --allow-lockout --no-require-hits -- true
   done
   has_no_rules
 }

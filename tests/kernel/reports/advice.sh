@@ -56,7 +56,7 @@ test_a_difference_from_the_real_failure_is_printed_only_after_a_failure_or_on_re
 test_a_remote_hosts_gap_is_printed_once() {
   hosts 2
   echo 'nodes.n1.via = "ip netns exec n1"' >nodes.toml
-  ends 0 playdead unreachable 127.0.0.9 --node n1 --nodes nodes.toml -- true
+  ends 0 playdead unreachable 127.0.0.9 --node n1 --nodes nodes.toml --no-require-hits -- true
   [ "$(grep -c 'no effect on loopback addresses' <<<"$said")" = 1 ] || fail "$said"
 }
 
@@ -83,10 +83,10 @@ test_a_port_on_every_host_names_the_exception_for_the_targets_own_listener() {
   redis 2
   ip -n n1 addr add fd00::1/64 dev eth0 nodad
   local fault='dead-process 0.0.0.0/0:6379 --netns n1 --inside' other
-  ends 0 playdead $fault -- true
+  ends 0 playdead $fault --no-require-hits -- true
   says 'own listener'
   other=$(suggested 'add the peer (\S+)')
-  ends 0 playdead $fault "$other" -- true
+  ends 0 playdead $fault "$other" --no-require-hits -- true
   is_sound $fault "$other" --except "$(suggested '--except.(\S+)$')" -- sh -ec '
     exec >/dev/null 2>&1; for host in 127.0.0.1 10.0.0.1 fd00::1; do redis-cli -h $host ping; done
     ! redis-cli -h 10.0.0.2 ping'
@@ -98,7 +98,7 @@ test_an_etcd_url_on_a_member_names_the_peer_that_spares_its_host() {
   for n in 1 2; do start_etcd $n 2; done
   redis 3
   eventually etcdctl --endpoints 10.0.0.1:2379 put a b
-  ends 0 playdead dead-host etcd://10.0.0.2:2379 --netns n1 -- true
+  ends 0 playdead dead-host etcd://10.0.0.2:2379 --netns n1 --no-require-hits -- true
   says 'the target runs the member m1'
   is_sound dead-host "$(suggested 'use the peer (\S+)$')" --netns n1 --inside -- sh -ec '
     exec >/dev/null 2>&1; redis-cli -h 10.0.0.3 ping; ! curl -m 0.3 10.0.0.1:2379 && ! curl -m 0.3 10.0.0.2:2379'
@@ -116,7 +116,7 @@ test_a_root_command_without_capabilities_is_told_about_privileged() {
 test_a_command_outside_the_target_is_told_about_inside() {
   hosts 2
   local client='curl -sm 0.2 10.0.0.2; true'
-  ends 0 playdead dead-host 10.0.0.2 --netns n1 -- sh -c "$client"
+  ends 3 playdead dead-host 10.0.0.2 --netns n1 -- sh -c "$client"
   is_sound dead-host 10.0.0.2 --netns n1 "$(suggested 'add (--inside)')" -- sh -c "$client"
 }
 

@@ -30,7 +30,7 @@ test_slow_says_how_much_a_round_trip_grows() {
   hosts 2
   nodes 2
   while IFS='|' read -r arguments growth; do
-    ends 0 playdead slow $arguments --delay 200ms -- true
+    ends 0 playdead slow $arguments --delay 200ms --no-require-hits -- true
     grep -qxF "a round trip to a peer grows by $growth" <<<"$said" || fail "$said"
   done <<END
 10.0.0.1|400 ms
@@ -44,13 +44,13 @@ n1 n2 --nodes nodes.toml --direction to|200 ms, or by 400 ms if both ends are pe
 END
   ends 0 playdead slow 10.0.0.1 --delay 1s --dry-run
   says '# a round trip to a peer grows by 2.0 s'
-  ends 0 playdead slow 10.0.0.1 --rate 1mbit -- true
+  ends 0 playdead slow 10.0.0.1 --rate 1mbit --no-require-hits -- true
   [[ $said != *'round trip'* ]]
 }
 
 test_flapping_lists_its_transitions_only_when_verbose() {
   hosts 1
-  flap='flap dead-host 10.0.0.1 --up 10ms --down 10ms --cycles 1'
+  flap='flap dead-host 10.0.0.1 --up 10ms --down 10ms --cycles 1 --no-require-hits'
   ends 0 playdead $flap
   says 'was active once' 'ms late (-v lists them)' 'matched on this host'
   [[ $said != *PLANNED* && $said != *drift* ]]

@@ -65,8 +65,8 @@ test_every_kind_loads_with_and_without_a_lease() {
     round_trip n1 $kind 10.0.0.2 fd00::2 --for 1h
   done
   round_trip n1 dead-host 10.0.0.0/24 fd00::/64 --except 10.0.0.3,fd00::3 --with 10.0.0.1,fd00::1
-  ends 0 playdead --netns n1 slow 10.0.0.2 fd00::2 --delay 1ms --privileged -- save_and_load n1
-  ends 0 playdead --netns n1 slow "${PORTS[@]}" --delay 1ms --for 1h --privileged -- save_and_load n1
+  ends 0 playdead --netns n1 slow 10.0.0.2 fd00::2 --delay 1ms --privileged --no-require-hits -- save_and_load n1
+  ends 0 playdead --netns n1 slow "${PORTS[@]}" --delay 1ms --for 1h --privileged --no-require-hits -- save_and_load n1
 }
 
 # tier: slow
@@ -78,7 +78,7 @@ test_the_rules_of_a_bridge_a_server_a_partition_and_an_older_kernel_load() {
   done
   PLAYDEAD_KERNEL_LACKS=all round_trip n1 hush "${PORTS[@]}" --for 1h
   nodes 2
-  ends 0 playdead partition n1 n2 --nodes nodes.toml --privileged -- save_and_load n1
+  ends 0 playdead partition n1 n2 --nodes nodes.toml --privileged --no-require-hits -- save_and_load n1
 }
 
 # tier: slow
@@ -88,7 +88,7 @@ test_the_rules_on_both_sides_of_nat_load() {
   nft 'table ip nat { chain pre { type nat hook prerouting priority -100; ip daddr 10.96.0.1 dnat to 10.0.0.2; }; }'
   for fault in 'dead-host 10.0.0.2' 'dead-process 10.0.0.2:7000'; do
     round_trip n0 $fault --for 1h
-    ends 0 playdead --netns n1 $fault --privileged -- save_and_load n0
+    ends 0 playdead --netns n1 $fault --privileged --no-require-hits -- save_and_load n0
   done
 }
 

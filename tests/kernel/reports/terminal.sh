@@ -65,7 +65,7 @@ test_lines_start_at_the_left_while_sudo_has_the_terminal_in_raw_mode() {
   sudoers 'tester ALL=(ALL) NOPASSWD: ALL'
   echo 'until [ -e finish ]; do sleep 0.05; done' >client
   (eventually grep -q 'waiting for the command' screen && touch finish) &
-  on_terminal 0 'as_tester playdead dead-host 10.0.0.1 --netns n2 --inside --after 1s --for 100ms -- sh client'
+  on_terminal 0 'as_tester playdead dead-host 10.0.0.1 --netns n2 --inside --after 1s --for 100ms --no-require-hits -- sh client'
   says 'active in n2' 'waiting for the command'
   not grep -qv $'\r$' <<<"$said"
 }
@@ -78,7 +78,7 @@ test_verdicts_are_coloured_only_on_a_terminal_and_without_no_color() {
   [[ $said != *"${escape}[5m"* ]]
   on_terminal 0 'playdead quorum --nodes nodes.toml'
   says "${escape}[32myes${escape}[0m"
-  on_terminal 0 'playdead dead-host 10.0.0.1 --privileged -- true'
+  on_terminal 0 'playdead dead-host 10.0.0.1 --privileged --no-require-hits -- true'
   says "${escape}[33mwarning${escape}[0m"
   on_terminal 0 'TERM=dumb CLICOLOR_FORCE=1 playdead doctor | cat'
   says "${escape}[32mok${escape}[0m"
@@ -111,8 +111,8 @@ test_tips_appear_after_a_failure_or_with_verbose_and_a_gap_appears_once() {
   ends 0 playdead $lossy -v -- sh -c "$connect; true"
   says 'use --seed'
 
-  cat - nodes.toml >scenario.toml <<<'steps = [{ fault = "hung-process 10.0.0.1:80 --node n2" }]'
-  for arguments in 'run scenario.toml' 'hung-process 10.0.0.1:80 '{'-- true','--hold --for 10ms','--for 10ms'}; do
+  cat - nodes.toml >scenario.toml <<<'steps = [{ fault = "hung-process 10.0.0.1:80 --node n2 --no-require-hits" }]'
+  for arguments in 'run scenario.toml' 'hung-process 10.0.0.1:80 --no-require-hits '{'-- true','--hold --for 10ms','--for 10ms'}; do
     ends 0 playdead $arguments
     [[ $(grep -c 'still executes requests' <<<"$said") = 1 && $said != *--seed* ]] || fail "$arguments: $said"
   done

@@ -78,7 +78,7 @@ test_nested_scopes_can_end_in_either_order() {
 }
 
 test_after_sigkill_the_rules_vanish_and_the_next_heal_or_scoped_fault_removes_the_cgroup() {
-  for next in 'heal' 'dead-host 10.0.0.1 --scope command -- true'; do
+  for next in 'heal' 'dead-host 10.0.0.1 --scope command --no-require-hits -- true'; do
     hold dead-host 10.0.0.2 --scope command
     kill -9 $holder
     eventually has_no_rules

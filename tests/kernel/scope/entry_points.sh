@@ -116,7 +116,7 @@ test_what_cannot_honour_a_scope_is_a_usage_error() {
 
   spawn 1 sleep sleep 60
   eventually test "/proc/$(cat /run/n1.pid)/ns/net" -ef /run/netns/n1
-  ends 0 playdead dead-host 10.0.0.2 --scope "pid:$(cat /run/n1.pid)" -- true
+  ends 0 playdead dead-host 10.0.0.2 --scope "pid:$(cat /run/n1.pid)" --no-require-hits -- true
   says 'does not run on this host'
 
   # A privileged command can enter the target.

@@ -55,7 +55,7 @@ fn a_partition_is_made_and_the_end_of_the_session_heals() {
     for at in [At::Client, At::Peer] {
         segment.wait_until_healed(at);
     }
-    assert!(session.child.wait().unwrap().success());
+    assert_eq!(session.child.wait().unwrap().code(), Some(3), "the partition had no hits");
     let mut session = session_in(&segment);
     let inject = |peer: &str| json!({ "do": "inject", "kind": "dead-host", "peers": [peer] });
     session.done(&inject("10.99.0.2"));

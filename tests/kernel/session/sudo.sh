@@ -31,8 +31,8 @@ test_faults_end_with_the_relay_and_with_its_client() {
   hosts 2
   start() {
     open as_tester playdead session
-    ask '{"do":"inject","kind":"dead-host","peers":"10.0.0.1"}' .ok.name
-    ask '{"do":"partition","groups":[["n1"],["n2"]],"flap":{"up":"20ms","down":"20ms"}}' .ok.name
+    ask '{"do":"inject","require-hits":false,"kind":"dead-host","peers":"10.0.0.1"}' .ok.name
+    ask '{"do":"partition","require-hits":false,"groups":[["n1"],["n2"]],"flap":{"up":"20ms","down":"20ms"}}' .ok.name
     ends 1 has_no_rules
   }
   start

@@ -42,7 +42,7 @@ test_a_lease_that_was_cut_short_does_not_pass_after_its_planned_end() {
 
 test_a_rollback_names_the_held_fault_that_it_cannot_restore() {
   hosts 1
-  playdead hush 10.0.0.1:80 --name first --hold &
+  playdead hush 10.0.0.1:80 --name first --hold --no-require-hits &
   eventually nft list table inet playdead-first
   ends 1 playdead hush 10.0.0.1:80 --replace --then false
   says "first stays healed"

@@ -56,7 +56,7 @@ test_keepalives_and_health_checks_are_no_hits_but_data_is() {
   start_idle_client
   inject
   eventually status_is '.[0].hits.to.packets > 0'
-  ends 3 playdead quorum --nodes nodes.toml --from n1
+  ends 3 playdead quorum --nodes nodes.toml --from n1 --strict
   heal_fails 'no packets that a program caused'
 
   inject

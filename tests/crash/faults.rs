@@ -64,10 +64,15 @@ pub(crate) fn trials() -> Vec<Trial> {
         }),
     ];
     let holds = [
-        ("hold", Tier::Quick, format!("{DEAD} --hold"), Some(Duration::from_secs(4))),
-        ("command", Tier::Slow, format!("{DEAD} -- true"), None),
-        ("flap", Tier::Slow, "flap dead-host 10.99.0.2 --up 30ms --down 30ms --cycles 3".into(), None),
-        ("partition-command", Tier::Slow, format!("{PARTITION} -- true"), None),
+        ("hold", Tier::Quick, format!("{DEAD} --hold --no-require-hits"), Some(Duration::from_secs(4))),
+        ("command", Tier::Slow, format!("{DEAD} --no-require-hits -- true"), None),
+        (
+            "flap",
+            Tier::Slow,
+            "flap dead-host 10.99.0.2 --up 30ms --down 30ms --cycles 3 --no-require-hits".into(),
+            None,
+        ),
+        ("partition-command", Tier::Slow, format!("{PARTITION} --no-require-hits -- true"), None),
     ];
     trials.extend(holds.map(|(name, tier, line, rest)| {
         let number = if name.starts_with("partition") { 3 } else { 1 };

@@ -27,7 +27,7 @@ fn agent(lab: &Lab) -> NetNs {
 }
 
 fn start(lab: &Lab, line: &str) -> Child {
-    let line = format!("--json --node {}/agent flap {line}", lab.name);
+    let line = format!("--json --node {}/agent flap {line} --no-require-hits", lab.name);
     playdead().args(line.split(' ')).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 

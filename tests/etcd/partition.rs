@@ -185,7 +185,7 @@ fn nodes_in_one_namespace_can_be_on_one_side() {
 fn it_lasts_as_long_as_its_lease_or_its_command_and_all_or_nothing_is_written() {
     let lab = Lab::up(3);
     let command = format!("ip netns exec {}-etcd1 ping -q -c1 -W1 etcd2", lab.name);
-    let line = format!("partition --lab {} etcd1 etcd2,etcd3 --privileged -- {command}", lab.name);
+    let line = format!("partition --lab {} etcd1 etcd2,etcd3 --privileged --no-require-hits -- {command}", lab.name);
     let output = playdead().args(line.split(' ')).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     assert_eq!(ALL.map(|node| lab.listed(node)), ["", "", ""]);
@@ -276,7 +276,7 @@ fn a_node_of_a_file_is_a_peer_of_every_kind_by_its_name() {
     lab.done(&format!("{on} probe db:2379 --only connect --timeout 300ms --expect dead-host"));
     lab.done(&format!("{on} probe db --fault x --timeout 300ms"));
     lab.done(&format!("{on} heal --no-require-hits x"));
-    lab.done(&format!("{on} flap dead-process me:2379 --up 20ms --down 20ms --cycles 1"));
+    lab.done(&format!("{on} flap dead-process me:2379 --up 20ms --down 20ms --cycles 1 --no-require-hits"));
     let unknown = lab.run(&format!("--nodes {file} --node nobody dead-host db"));
     assert_eq!(unknown.status.code(), Some(2), "{unknown:?}");
 }

@@ -45,7 +45,7 @@ test_a_fault_on_a_lab_node_notes_that_the_target_has_no_route_to_it() {
   storm="playdead storm --for 3s --dry-run"
   ends 0 $storm -- true
   says "no route to etcd1, etcd2, etcd3 on this host" "--node agent"
-  for options in "" "--node agent -- true"; do
+  for options in "" "--node agent --no-require-hits -- true"; do
     ends 0 $storm $options
     [[ $said != *"no route"* ]]
   done

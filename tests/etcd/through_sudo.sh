@@ -35,9 +35,9 @@ test_leader_is_found_with_the_callers_certificate() {
 
 test_lab_nodes_are_peers_and_targets() {
   ends 0 playdead lab up --etcd 3
-  ends 0 as_tester playdead --json dead-host etcd1 --node agent -- true
+  ends 0 as_tester playdead --json dead-host etcd1 --node agent --no-require-hits -- true
   says '"place":"lab-agent"' 10.77.0.11
-  ends 0 as_tester playdead --json partition etcd1 etcd2,etcd3 -- true
+  ends 0 as_tester playdead --json partition etcd1 etcd2,etcd3 --no-require-hits -- true
   says '"place":"lab-etcd1"' '"place":"lab-etcd3"'
   ends 0 playdead quorum --wait "${DEADLINE}s"
   sudoers 'tester ALL=(ALL) NOPASSWD: ALL'

@@ -13,7 +13,7 @@ pub(crate) struct Holder(Child);
 impl Holder {
     /// Returns when the fault is active.
     pub(crate) fn start(mut inject: Command) -> Self {
-        inject.args(["--", "sh", "-c", "echo active; read _ || true"]);
+        inject.args(["--no-require-hits", "--", "sh", "-c", "echo active; read _ || true"]);
         let mut child = inject.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
 
         let mut line = String::new();

@@ -150,7 +150,11 @@ fn a_target_without_a_peer_fails_itself(project: &Project) {
     for kind in ["hush", "hung-process", "unreachable", "rebooted", "slow --delay 1ms"] {
         project.ends(&format!("{kind} --container db --dry-run"), 0, &["table "]);
     }
-    project.ends("flap dead-host --container db --up 100ms --down 100ms --cycles 1", 0, &["flap-dead-host-db-"]);
+    project.ends(
+        "flap dead-host --container db --up 100ms --down 100ms --cycles 1 --no-require-hits",
+        0,
+        &["flap-dead-host-db-"],
+    );
 
     let via = format!("nodes.far.via = 'ip netns exec client env PATH={}'", program().trim_end_matches("playdead"));
     let far = format!("--node far --nodes {} --for 10m", project.machine.file("far.toml", &via));
@@ -370,7 +374,7 @@ fn roles_select_the_members_of_a_project_and_never_its_clients() {
     let allow_session = format!("echo 'user ALL=(root) NOPASSWD: {} session' >/etc/sudoers", program());
     assert!(machine.command("sh").args(["-c", &allow_session]).status().unwrap().success());
     let as_user = "setpriv --reuid user --regid user --init-groups --reset-env env DOCKER_HOST=tcp://127.0.0.1:2375";
-    let line = format!("{as_user} {} dead-host a-follower {} -v -- true", program(), project.option);
+    let line = format!("{as_user} {} dead-host a-follower {} -v --no-require-hits -- true", program(), project.option);
     assert_ends(&line, &machine.run(&line), 0, &["dead-host-", "--seed"]);
 
     let text = project.ends("quorum PROJECT --check c=none --check script=etcd", 0, &["script "]);

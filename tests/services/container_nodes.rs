@@ -93,8 +93,9 @@ fn no_entry_point_writes_into_the_host_through_a_container_unless_allowed() {
         machine.playdead("heal --no-require-hits --everywhere");
     }
     for (allowed, expected) in [(false, "\"code\":2"), (true, "\"ok\"")] {
-        let request =
-            format!(r#"{{"do":"inject","kind":"dead-host","peers":["192.0.2.1"],"allow-host-network":{allowed}}}"#);
+        let request = format!(
+            r#"{{"do":"inject","require-hits":false,"kind":"dead-host","peers":["192.0.2.1"],"allow-host-network":{allowed}}}"#
+        );
         let script = machine.file("session", &format!("echo '{request}' | {} session --container whole", program()));
         assert!(machine.done(&format!("sh {script}")).contains(expected));
     }

@@ -337,7 +337,7 @@ fn a_container_name_is_not_confused_with_the_id_of_another() {
 fn hold_fault(machine: &Machine, name: &str) -> Child {
     let held = machine
         .command(program())
-        .args(["--container", name, "dead-host", "192.0.2.2", "--name", "held", "--", "cat"])
+        .args(["--container", name, "dead-host", "192.0.2.2", "--name", "held", "--no-require-hits", "--", "cat"])
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
@@ -386,7 +386,8 @@ fn a_rootless_container_is_its_users_and_what_is_missing_is_told() {
     let allow_session = format!("echo 'user ALL=(root) NOPASSWD: {playdead} session' >/etc/sudoers");
     assert!(machine.command("sh").args(["-c", &allow_session]).status().unwrap().success());
     let status = format!("podman unshare {playdead} status --container mine");
-    let through_sudo = as_user(&format!("{playdead} dead-host 192.0.2.2 --container mine -- {status}"));
+    let through_sudo =
+        as_user(&format!("{playdead} dead-host 192.0.2.2 --container mine --no-require-hits -- {status}"));
     assert!(String::from_utf8_lossy(&through_sudo.stdout).contains("192.0.2.2"), "{through_sudo:?}");
 
     assert!(
@@ -397,8 +398,9 @@ fn a_rootless_container_is_its_users_and_what_is_missing_is_told() {
             .unwrap()
             .success()
     );
-    let inside =
-        as_user(&format!("{playdead} dead-host 192.0.2.3 --container mine --inside -- sh -c 'id -un; cat /etc/hosts'"));
+    let inside = as_user(&format!(
+        "{playdead} dead-host 192.0.2.3 --container mine --inside --no-require-hits -- sh -c 'id -un; cat /etc/hosts'"
+    ));
     let seen = String::from_utf8_lossy(&inside.stdout);
     assert!(seen.starts_with("user\n") && seen.contains(" mine"), "{inside:?}");
 

@@ -21,11 +21,11 @@ test_a_nodes_file_without_ports_follows_the_server_and_isolates_its_replicas() {
     'run = { node = "n6", command = "redis-cli -h 10.0.0.1 ping" }' \
     'run = { node = "n2", command = "! ping -c1 -W0.2 10.0.0.1" }'
   says "sides: n1 | n2, n3, n4, n5; connected to both sides: n6"
-  ends 0 as_tester playdead partition --isolate n3 --nodes nodes.toml -- true
+  ends 0 as_tester playdead partition --isolate n3 --nodes nodes.toml --no-require-hits -- true
   says "sides: n3 | n1, n2, n4, n5;"
-  ends 0 playdead partition --isolate 10.0.0.1,10.0.0.3 --nodes nodes.toml -- true
+  ends 0 playdead partition --isolate 10.0.0.1,10.0.0.3 --nodes nodes.toml --no-require-hits -- true
   says "sides: n1, n3 | n2, n4, n5;"
-  ends 0 playdead partition leader followers --nodes nodes.toml -- true
+  ends 0 playdead partition leader followers --nodes nodes.toml --no-require-hits -- true
   says "stay connected to all sides: n2;"
   # The minority has only a sentinel, so the master would never be in it.
   ends 2 scenario 'partition = "n1,n3 n2,n4,n5"' 'wait.not-leader = "minority"'
@@ -37,11 +37,11 @@ test_a_nodes_file_without_ports_follows_the_server_and_isolates_its_replicas() {
   spawn 6 http python3 -m http.server 80
   eventually curl -so /dev/null 10.0.0.6
   sed -i '6s/ }/, client-port = 80 }/; 1,2d' nodes.toml
-  ends 0 playdead partition --isolate n3 --nodes nodes.toml -- true
+  ends 0 playdead partition --isolate n3 --nodes nodes.toml --no-require-hits -- true
   says "sides: n3 | n4, n5; connected to both sides: n6" "found no store or Redis server"
   mv all.toml nodes.toml
   sed -i '2s/ }/, client = true }/; 6s/ }/, client = false }/' nodes.toml
-  ends 0 as_tester playdead partition --isolate n3 --nodes nodes.toml -- true
+  ends 0 as_tester playdead partition --isolate n3 --nodes nodes.toml --no-require-hits -- true
   says "sides: n3 | n1, n4, n5, n6;"
 
   # Another program does not make a killed member's default port doubtful.

@@ -58,7 +58,7 @@ quorum_follows_a_new_pod() {
 
 a_held_fault_ends_with_sigkill() {
   step "SIGKILL of a held fault"
-  on "${caller[@]}" sh -c 'echo $$ >held.pid; exec playdead partition --isolate etcd-1 --kube sts/etcd --hold' >held.log 2>&1 &
+  on "${caller[@]}" sh -c 'echo $$ >held.pid; exec playdead partition --isolate etcd-1 --kube sts/etcd --hold --no-require-hits' >held.log 2>&1 &
   is_active() { playdead status --kube sts/etcd --json | jq -en 'input.faults[0].active'; }
   (eventually is_active) || fail "$(cat held.log)"
   is_cut_off etcd-1

@@ -46,7 +46,7 @@ impl Rootless {
     #[track_caller]
     fn assert_answers_during(&self, line: &str, expected: [bool; 4]) {
         let mut holder = self.machine.command("sh");
-        holder.args(["-c", &format!("{line} -- sh -c 'echo active; read end'")]);
+        holder.args(["-c", &format!("{line} --no-require-hits -- sh -c 'echo active; read end'")]);
         let mut holder = holder.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(holder.stdout.take().unwrap()).lines();
         assert!(lines.any(|line| line.unwrap() == "active"), "{line}");
@@ -58,7 +58,7 @@ impl Rootless {
 
     /// The command that the note about published ports suggests, if there is such a note.
     fn advice(&self, playdead: &str, fault: &str) -> Option<String> {
-        let output = self.machine.run(&format!("{playdead} {fault} -- true"));
+        let output = self.machine.run(&format!("{playdead} {fault} --no-require-hits -- true"));
         assert!(output.status.success(), "{fault}: {output:?}");
         let notes = String::from_utf8(output.stderr).unwrap();
         let note = notes.lines().find(|line| line.contains("published port"))?;

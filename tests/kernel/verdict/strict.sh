@@ -85,7 +85,8 @@ test_a_failing_command_keeps_its_code_and_one_may_outlast_the_fault() {
   ends 7 playdead $FAULT -- sh -c 'exit 7'
   ends 3 playdead $FAULT --after 1m -- true
   ends 0 playdead $FAULT --after 1m --no-require-hits -- true
-  ends 0 playdead $FAULT --netns n1 --for 3s --privileged -- sh -c './sound && while ./sound; do :; done'
+  ends 0 playdead $FAULT --netns n1 --for 3s --privileged -- sh -c './sound
+    while playdead status --netns n1 | grep -q dead-host; do sleep 0.05; done'
   says 'healed f before the command exited'
 }
 

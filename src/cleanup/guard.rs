@@ -22,6 +22,8 @@ use crate::linux::thread::lock;
 
 /// The environment variable that only step commands get. Its value is unique to the run.
 pub(crate) const MARKER: &str = "PLAYDEAD_RUN";
+/// The same for the COMMAND of a fault, which keeps the [`MARKER`] of an enclosing run.
+pub(super) const COMMAND_MARKER: &str = "PLAYDEAD_COMMAND";
 
 /// A shell command with everything that another process needs to run it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,12 +58,14 @@ pub(crate) enum CleanupAction {
     EndSteps(StepProcesses),
 }
 
-/// Selects processes of step commands.
+/// Selects processes of step commands, or of the COMMAND of a fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum StepProcesses {
     /// The session of a local command. The runner does not reap its leader while this is pending, so the kernel cannot
     /// reuse the ID.
     Session(ProcessId),
+    /// A local process with its start time, and its session if it leads one.
+    Process { pid: ProcessId, started: u64 },
     /// The local processes with this `NAME=VALUE` in their environment.
     Marked(String),
     /// The marked processes of a remote node, which this script ends.
@@ -131,7 +135,8 @@ impl Guard {
     /// The helper gets its own session and no marker, so that neither Ctrl-C nor the end of an enclosing run reaches it.
     pub(crate) fn start() -> Result<Self> {
         let mut helper = Command::new(std::env::current_exe().context("cannot find the playdead executable")?);
-        in_own_session(&mut helper).arg("guard").env_remove(MARKER).stdin(Stdio::piped()).stdout(Stdio::null());
+        in_own_session(&mut helper).arg("guard").stdin(Stdio::piped()).stdout(Stdio::null());
+        helper.env_remove(MARKER).env_remove(COMMAND_MARKER);
         let mut child = helper.spawn().context("cannot start the cleanup process")?;
         Ok(Self {
             helper: Arc::new(Mutex::new(Helper { pipe: child.stdin.take(), child, pending: Vec::new() })),
@@ -147,6 +152,11 @@ impl Guard {
 
     pub(crate) fn done(&self, action: &CleanupAction) -> Result<()> {
         self.send(Message::Done(action.clone()))
+    }
+
+    /// Ends the helper at once, without any of the pending actions.
+    pub(super) fn dismiss(&self) {
+        let _ = lock(&self.helper).child.kill();
     }
 
     pub(crate) fn is_pending(&self, action: &CleanupAction) -> bool {

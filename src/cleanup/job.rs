@@ -18,6 +18,7 @@ use crate::linux::process::autogroup::in_lighter_session;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::peek_exit;
 use crate::linux::process::privilege::Privilege;
+use crate::mask;
 
 /// Timeout for a node's commands, such as `kill` and `start`.
 const NODE_COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -89,6 +90,9 @@ impl Job {
         cleanup: fn(ProcessId) -> CleanupAction,
         spawn: impl FnOnce(&mut Command) -> Result<Child>,
     ) -> Result<Self> {
+        mask::remember_variables(&script.env);
+        mask::remember_assignments(&script.command);
+
         let (mut shell, text) = if let Some(via) = &script.via {
             (via.shell(), cluster::script(&script.command, &script.env))
         } else {

@@ -3,6 +3,8 @@
 //! Whatever must be undone is registered with the `guard` before it is done.
 
 pub(crate) mod cancel;
+pub(crate) mod command;
+pub(crate) mod data_loss;
 pub(crate) mod guard;
 pub(crate) mod job;
 pub(crate) mod node_action;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 
 use anyhow::{Context, Error, Result};
+use nix::sys::prctl::set_name;
 use nix::sys::signal::{Signal, killpg};
 
 use super::cancel::CancelToken;
@@ -67,6 +68,9 @@ fn execute_all(actions: Vec<CleanupAction>, guard: Option<&Guard>, cancel: &Canc
 
 /// The helper process: waits until the runner is gone, and returns the errors of the remaining actions.
 pub(crate) fn guard() -> Vec<Error> {
+    // `pkill -9 playdead` must not reach the process that cleans up after it.
+    let _ = set_name(c"pd-guard");
+
     let mut pending = Vec::new();
     for line in BufReader::new(std::io::stdin()).split(b'\n').map_while(Result::ok) {
         // A runner that was killed in the middle of a line has not yet acted on it.

@@ -2,7 +2,8 @@
 //!
 //! A process belongs to a step if it is in the session of the step's shell, or has the run's [`MARKER`] in its
 //! environment. The session finds a process that has cleared or overwritten its environment, and the marker finds one
-//! that has called `setsid`. Remote nodes are searched only for the marker.
+//! that has called `setsid`. A child of such a process belongs to it too, unless it has both left the session and dropped
+//! the marker, as a guard does. Remote nodes are searched only for the marker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -90,6 +91,7 @@ pub(crate) fn end(actions: &[CleanupAction], cancel: &CancelToken) -> Errors {
     for action in actions {
         match action {
             CleanupAction::EndSteps(StepProcesses::Session(leader)) => local.sessions.extend([*leader]),
+            CleanupAction::EndSteps(StepProcesses::Process { pid, started }) => local.add(*pid, *started),
             CleanupAction::EndSteps(StepProcesses::Marked(variable)) => local.variable = Some(variable),
             CleanupAction::EndSteps(StepProcesses::Remote(script)) => remote.push(|| end_remote(script, cancel)),
             _ => {}
@@ -115,6 +117,14 @@ struct Local<'a> {
 }
 
 impl Local<'_> {
+    fn add(&mut self, pid: ProcessId, started: u64) {
+        let Some(stat) = Stat::of(pid).filter(|stat| stat.started == started) else { return };
+        if stat.session == pid {
+            self.sessions.insert(pid);
+        }
+        self.running.insert(pid, stat);
+    }
+
     fn end(mut self) -> Result<()> {
         if self.sessions.is_empty() && self.variable.is_none() {
             return Ok(());
@@ -129,7 +139,7 @@ impl Local<'_> {
             self.running.is_empty() || self.scan()
         });
         if let Some((pid, Stat { name, .. })) = self.running.first_key_value() {
-            bail!("cannot end process {pid} ({name}), which a step has started; kill it as root");
+            bail!("cannot end process {pid} ({name}), which a command has started; kill it as root");
         }
         Ok(())
     }
@@ -141,7 +151,13 @@ impl Local<'_> {
                 || self.running.get(&pid).is_some_and(|known| known.started == stat.started)
                 || self.variable.is_some_and(|variable| process::has_variable(pid, variable))
         };
-        self.running = ProcessTable::default().running().filter(|(pid, stat)| belongs(*pid, stat)).collect();
+        let (mut found, mut others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            ProcessTable::default().running().partition(|(pid, stat)| belongs(*pid, stat));
+        while let Some(child) = find_child(&found, &others) {
+            found.extend(others.remove_entry(&child));
+        }
+        self.running = found;
+
         // Once the runner has died, only the members of a session keep its ID reserved.
         self.sessions.retain(|session| self.running.values().any(|stat| stat.session == *session));
         self.running.is_empty()
@@ -158,4 +174,10 @@ impl Local<'_> {
             }
         }
     }
+}
+
+/// One of `others` that is in the same session as its parent, which is one of `parents`.
+fn find_child(parents: &BTreeMap<ProcessId, Stat>, others: &BTreeMap<ProcessId, Stat>) -> Option<ProcessId> {
+    let is_child = |stat: &Stat| parents.get(&stat.parent).is_some_and(|parent| parent.session == stat.session);
+    others.iter().find(|(_, stat)| is_child(stat)).map(|(pid, _)| *pid)
 }

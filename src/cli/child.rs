@@ -14,10 +14,12 @@ use signal_hook::low_level::siginfo::{Cause, Origin};
 
 use super::privileges::is_other_namespace;
 use super::{out, sudo_enter};
+use crate::cleanup::command::CommandGuard;
 use crate::cli::args::CommandArgs;
 use crate::cluster::Cluster;
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND, Usage, shell_code};
 use crate::fault::ProgramScope;
+use crate::id::ProcessId;
 use crate::lab;
 use crate::linux::process::child::spawn_prepared;
 use crate::linux::process::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
@@ -111,11 +113,16 @@ impl Command {
         let spawn = |command: &mut process::Command| {
             if scope.is_some() { spawn_prepared(command, prepare) } else { Ok(command.spawn()) }
         };
+        let guard = CommandGuard::start()?;
+        let (marker, value) = guard.variable();
         let mut command = self.build();
+        command.env(marker, value);
+
         let spawned = match &self.inside {
             Some(inside) if sudo::is_needed()? => {
-                let (child, pid) = sudo_enter::spawn(inside, &self.program, &self.arguments, prepare)?;
-                return Ok(Running::Child { child, pid, own_session: false });
+                let (child, pid) = sudo_enter::spawn(inside, &self.program, &self.arguments, (marker, value), prepare)?;
+                guard.follow(pid.into())?;
+                return Ok(Running::Child { child, pid, own_session: false, guard });
             }
             Some(inside) => {
                 let ns = inside.open()?;
@@ -126,7 +133,9 @@ impl Command {
         };
         Ok(match spawned? {
             Ok(child) => {
-                Running::Child { pid: Pid::from_raw(child.id().cast_signed()), child, own_session: self.own_session }
+                let pid = ProcessId::of_child(&child);
+                guard.follow(pid)?;
+                Running::Child { pid: pid.into(), child, own_session: self.own_session, guard }
             }
             Err(error) => Running::Exited(not_started(&self.program, &error)),
         })
@@ -149,6 +158,7 @@ pub(super) enum Running {
         /// The process that gets the signals. It differs from `child` if that is sudo.
         pid: Pid,
         own_session: bool,
+        guard: CommandGuard,
     },
     Exited(u8),
 }
@@ -168,8 +178,8 @@ impl Running {
         mut on_signal: impl FnMut(&Origin),
     ) -> Result<Option<u8>> {
         loop {
-            let (child, pid, own_session) = match self {
-                Self::Child { child, pid, own_session } => (child, *pid, *own_session),
+            let (child, pid, own_session, guard) = match self {
+                Self::Child { child, pid, own_session, guard } => (child, *pid, *own_session, guard),
                 Self::Exited(code) => return Ok(Some(*code)),
             };
             for origin in signals.drain() {
@@ -182,6 +192,7 @@ impl Running {
                 if is_sudo && status.signal() == Some(SIGINT) && io::stdin().is_terminal() {
                     note_ctrl_c();
                 }
+                guard.release();
                 *self = Self::Exited(shell_code(status));
             } else if !signals.sleep(deadline) {
                 return Ok(None);

@@ -26,6 +26,7 @@ use crate::linux::process::environment;
 use crate::linux::process::privilege::calling_user;
 use crate::linux::process::signals::{Signals, is_terminating, note_ctrl_c, signal_own_process};
 use crate::linux::thread::start;
+use crate::mask::remember_variables;
 use crate::session::sudo;
 
 const SUBCOMMAND: &str = "sudo-drill";
@@ -96,6 +97,7 @@ pub(super) fn take_over(socket: &str) -> Result<Cli> {
     let Verb::Drill(args) = &cli.verb else { bail!(internal()) };
 
     environment::adopt(&request.environment, &OWN_SETTINGS);
+    remember_variables(request.environment.iter().cloned());
     environment::keep_for(caller.uid, request.environment.into_iter().collect());
     if args.privileged || args.user.as_ref().is_some_and(|user| *user != caller.name) {
         out::note("with --user or --privileged, the commands do not get your PATH and variables");

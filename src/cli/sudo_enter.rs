@@ -46,13 +46,14 @@ pub(super) fn spawn(
     inside: &Inside,
     program: &OsString,
     arguments: &[OsString],
+    (variable, value): (&str, &str),
     prepare: impl FnOnce(ProcessId) -> Result<()>,
 ) -> Result<(Child, Pid)> {
     let request = Request {
         inside: inside.clone(),
         program: program.clone(),
         arguments: arguments.to_vec(),
-        environment: std::env::vars_os().collect(),
+        environment: std::env::vars_os().chain([(variable.into(), value.into())]).collect(),
         umask: status_field(ProcessId::own(), "Umask").and_then(|mask| u32::from_str_radix(&mask, 8).ok()),
     };
     let Sent { mut sudo, pid, stream } = sudo_socket::send(sudo_command()?, &request).context(START_FAILURE)?;

@@ -84,6 +84,9 @@ impl Setup {
         if drill.selectors.is_empty() {
             drill.selectors.push(TargetSelector::Namespace(NetnsSelector::Here));
         }
+        if let Some(user) = privilege.user() {
+            etcd.give_client_key_to(user)?;
+        }
         Self::new(drill, executor, Some(etcd), privilege)
     }
 

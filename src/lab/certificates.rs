@@ -3,15 +3,16 @@
 //! No certificate has a common name. With authentication, etcd would accept that name in place of a login, and its JSON
 //! gateway would refuse the client.
 //!
-//! Every user can read the client's key, because the clients may run as any user. It is of use only inside the lab's
-//! namespaces. The CA's key is never stored.
+//! The client's key has mode 0644, because a container that mounts the file may run as any user. On the host, a private
+//! directory above it admits only the service's user. The CA's key is never stored.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use nix::unistd::User;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 
@@ -20,6 +21,7 @@ use super::nodes::tls_directory;
 
 const PUBLIC: u32 = 0o644;
 const SECRET: u32 = 0o600;
+const PRIVATE_DIRECTORY: u32 = 0o700;
 const SEARCHABLE: u32 = 0o111;
 
 /// PEM files that are removed with their lab.
@@ -55,7 +57,19 @@ impl Certificates {
     }
 
     pub(crate) fn key(&self, holder: &str) -> PathBuf {
-        self.directory.join(format!("{holder}.key"))
+        let directory = if holder == Self::CLIENT { self.private_directory() } else { self.directory.clone() };
+        directory.join(format!("{holder}.key"))
+    }
+
+    /// Lets this user read the client's key. Until then, only root can.
+    pub(crate) fn give_client_key_to(&self, user: &User) -> Result<()> {
+        let directory = self.private_directory();
+        lchown(&directory, Some(user.uid.as_raw()), None)
+            .with_context(|| format!("cannot give {} to user {}", directory.display(), user.name))
+    }
+
+    fn private_directory(&self) -> PathBuf {
+        self.directory.join("private")
     }
 
     /// The umask may have closed this directory, the lab's and that of all labs to other users.
@@ -65,7 +79,7 @@ impl Certificates {
             let mode = directory.metadata()?.permissions().mode();
             fs::set_permissions(directory, Permissions::from_mode(mode | SEARCHABLE))?;
         }
-        Ok(())
+        DirBuilder::new().mode(PRIVATE_DIRECTORY).create(self.private_directory())
     }
 
     fn issue_ca(&self) -> Result<Issuer<'static, KeyPair>> {

@@ -1,19 +1,25 @@
 //! Replaces credentials in text that playdead prints or records.
 //!
-//! Credentials are recognized by their context: a URL, an option, an assignment or an HTTP header. Mask a text before
-//! truncating or escaping it, because both can destroy that context.
+//! Credentials are recognized by their context: a URL, an option, an assignment or an HTTP header. Those of secret
+//! variables are also recognized by their value. Mask a text before truncating or escaping it, because both can destroy
+//! a context or a value.
 
+mod clients;
 #[cfg(test)]
 mod tests;
+mod values;
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::ops::Range;
+
+use self::clients::in_client_option;
+pub(crate) use self::values::{remember_assignments, remember_variables};
 
 const MASK: &[u8] = b"***";
 
 /// Endings of the names of options, variables and fields whose value is a secret. They ignore case, and `-` matches
 /// `_`.
-const SECRET_SUFFIXES: [&str; 15] = [
+const SECRET_SUFFIXES: [&str; 16] = [
     "password",
     "passwd",
     "passphrase",
@@ -25,6 +31,7 @@ const SECRET_SUFFIXES: [&str; 15] = [
     "valkeycli-auth",
     "secret",
     "secret-key",
+    "private-key",
     "access-key",
     "api-key",
     "apikey",
@@ -40,7 +47,7 @@ const BLOCK_BYTES: u64 = 1 << 16;
 
 /// Returns `text` with each credential replaced by `***`.
 pub(crate) fn mask(text: &str) -> String {
-    // Secrets begin and end at ASCII characters, so the result is valid UTF-8.
+    // Secrets begin and end between characters, so the result is valid UTF-8.
     String::from_utf8_lossy(&mask_bytes(text.as_bytes())).into_owned()
 }
 
@@ -68,31 +75,48 @@ impl<R: Read> Read for Masked<R> {
     }
 }
 
+/// Keeps the number of lines.
 fn mask_bytes(text: &[u8]) -> Vec<u8> {
+    let mut secrets = [find_by_context(text), values::find(text)].concat();
+    secrets.sort_by_key(|secret| secret.start);
+
     let mut masked = Vec::with_capacity(text.len());
     let mut copied = 0;
+    for secret in secrets {
+        if secret.start >= copied {
+            masked.extend_from_slice(&text[copied..secret.start]);
+            masked.extend_from_slice(MASK);
+            masked.extend(text[secret.clone()].iter().filter(|byte| **byte == b'\n'));
+        }
+        copied = copied.max(secret.end);
+    }
+    masked.extend_from_slice(&text[copied..]);
+    masked
+}
+
+fn find_by_context(text: &[u8]) -> Vec<Range<usize>> {
+    let mut secrets = Vec::new();
+    let mut last_end = 0;
     let mut at = 0;
     while at < text.len() {
         let secret = match text[at] {
             b':' if text[at..].starts_with(b"://") => in_url(text, at),
-            b':' => in_header(text, at).or_else(|| in_field(text, at)),
+            b':' => in_header(text, at).or_else(|| in_field(text, at)).or_else(|| in_yaml(text, at)),
             b'=' => in_assignment(text, at).or_else(|| in_field(text, at)),
-            b'-' => in_option(text, at),
-            b'@' => in_go_dsn(text, copied, at),
+            b'-' => in_client_option(text, at).or_else(|| in_option(text, at)).or_else(|| in_pem(text, at)),
+            b'@' => in_go_dsn(text, last_end, at),
             _ => None,
         };
         at += 1;
         if let Some(secret) = secret
             && !secret.is_empty()
         {
-            masked.extend_from_slice(&text[copied..secret.start]);
-            masked.extend_from_slice(MASK);
-            copied = secret.end;
+            last_end = secret.end;
             at = secret.end;
+            secrets.push(secret);
         }
     }
-    masked.extend_from_slice(&text[copied..]);
-    masked
+    secrets
 }
 
 /// `SCHEME://USER:PASSWORD@HOST`. People do not always percent-encode, so the password may contain `/`, `#` or `@`.
@@ -164,20 +188,59 @@ fn in_option(text: &[u8], dash: usize) -> Option<Range<usize>> {
     }
     let name_end = skip(text, dash, is_name_byte);
     let name = &text[dash..name_end];
+    if name.starts_with(b"--no-") {
+        return None;
+    }
+    secret_of(name, text, || option_value(text, name_end).unwrap_or_default())
+}
+
+/// The word after an option. `None` if the option's own word continues, and empty if a long option follows.
+fn option_value(text: &[u8], name_end: usize) -> Option<Range<usize>> {
     let is_list_item = matches!(text[name_end..], [b'"' | b'\'', b',', ..]);
     let mut start = skip(text, if is_list_item { name_end + 2 } else { name_end }, is_blank);
     if text[start..].starts_with(b"\\\n") {
         start = skip(text, start + 2, is_blank);
     }
-    if start == name_end || name.starts_with(b"--no-") || text[start..].starts_with(b"--") {
+    if start == name_end {
         return None;
     }
-    secret_of(name, text, || value(text, start, None))
+    Some(if text[start..].starts_with(b"--") { start..start } else { value(text, start, None) })
+}
+
+/// A line that is only `NAME: SECRET`. With more words, it would be an ordinary message.
+fn in_yaml(text: &[u8], colon: usize) -> Option<Range<usize>> {
+    let name = name_before(text, colon);
+    let before = text[..colon - name.len()].iter().rfind(|byte| !b" \t-".contains(byte));
+    if before.is_some_and(|byte| *byte != b'\n') || !is_secret_name(name) {
+        return None;
+    }
+    let start = skip(text, colon + 1, is_blank);
+    let end = skip(text, start, |byte| !byte.is_ascii_whitespace());
+    let is_last_word = text.get(skip(text, end, is_blank)).is_none_or(|byte| b"\r\n#".contains(byte));
+    (start > colon + 1 && is_last_word).then_some(start..end)
+}
+
+/// The lines of a private key in PEM format.
+fn in_pem(text: &[u8], dash: usize) -> Option<Range<usize>> {
+    if !text[dash..].starts_with(b"-----BEGIN ") {
+        return None;
+    }
+    let label_end = skip(text, dash + "-----".len(), |byte| byte.is_ascii_uppercase() || byte == b' ');
+    if !text[..label_end].ends_with(b"PRIVATE KEY") {
+        return None;
+    }
+    let start = skip(text, label_end, |byte| b"-\r\n".contains(&byte));
+    let end = skip(text, start, |byte| byte.is_ascii_alphanumeric() || b"+/=\r\n\\".contains(&byte));
+    Some(start..end)
+}
+
+fn is_secret_name(name: &[u8]) -> bool {
+    SECRET_SUFFIXES.iter().any(|suffix| has_suffix(name, suffix))
 }
 
 /// The secret part of the value of an option, variable or field called `name`.
 fn secret_of(name: &[u8], text: &[u8], value: impl FnOnce() -> Range<usize>) -> Option<Range<usize>> {
-    if SECRET_SUFFIXES.iter().any(|suffix| has_suffix(name, suffix)) {
+    if is_secret_name(name) {
         return Some(value());
     }
     if !["--user", "-u", "--proxy-user", "etcdctl-user"].iter().any(|known| is_named(name, known)) {

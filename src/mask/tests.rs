@@ -35,6 +35,21 @@ fn credentials_are_replaced_and_their_context_is_kept() {
         ("curl -H 'X-Api-Key: s3cret' -H 'X-Id: 7' x", "curl -H 'X-Api-Key: ***' -H 'X-Id: 7' x"),
         ("isql 'Uid=sa;Pwd=s3cret' x", "isql 'Uid=sa;Pwd=***' x"),
         ("curl -H 'Authorization: Bearer a.b=' x", "curl -H 'Authorization: Bearer ***' x"),
+        ("docker exec r /usr/bin/redis-cli -h db -a s3cret ping", "docker exec r /usr/bin/redis-cli -h db -a *** ping"),
+        ("x=$(valkey-cli \\\n -a 'a b' get k)", "x=$(valkey-cli \\\n -a '***' get k)"),
+        (r#"["redis-cli","-a","s3cret"]"#, r#"["redis-cli","-a","***"]"#),
+        (
+            "mysql -uroot -ps3cret db; mysql -p'a b'; mysql '-pa b'",
+            "mysql -uroot -p*** db; mysql -p'***'; mysql '-p***'",
+        ),
+        ("mysql -psecret db", "mysql -p*** db"),
+        ("sshpass -p s3cret ssh -p 22 db", "sshpass -p *** ssh -p 22 db"),
+        ("mongosh -u a -p s3cret && sqlcmd -P s3cret", "mongosh -u a -p *** && sqlcmd -P ***"),
+        ("db:\n  password: s3cret\n  - token: s3cret # x\n", "db:\n  password: ***\n  - token: *** # x\n"),
+        (
+            "-----BEGIN EC PRIVATE KEY-----\nab+/\ncd==\n-----END EC PRIVATE KEY-----\nnext",
+            "-----BEGIN EC PRIVATE KEY-----\n***\n\n-----END EC PRIVATE KEY-----\nnext",
+        ),
     ] {
         assert_eq!(mask(text), expected);
         assert_eq!(mask(expected), expected);
@@ -50,9 +65,30 @@ fn text_without_credentials_is_unchanged() {
         "psql --no-password db; login --password-stdin x; x --password --verbose; PWD=/tmp tokens=5 password=",
         "invalid password: try again; the sentinel needs a password; set REDISCLI_AUTH",
         "[sudo] password for tester: ",
+        "redis-cli -p 6379 ping | grep -a PONG; redis-cli ping && ls -a /; redis-cli ping\nls -a /",
+        "mysql -p app; mysql -P3306; find /var/lib/mysql -print; docker run --name mongo -p 27017:27017 mongo",
+        "password: not set\nwrong password: retrying\n-----BEGIN CERTIFICATE-----\nabcd\n",
     ] {
         assert_eq!(mask(text), text);
     }
+}
+
+#[test]
+fn the_value_of_a_secret_variable_is_masked_anywhere_unless_it_looks_like_other_text() {
+    remember_variables([
+        ("DB_PASSWORD", "tr0ub\"4dor"),
+        ("API_TOKEN", "4dor-and-more\nsecond-line"),
+        ("DATABASE_URL", "postgres://app:in-the-url@db/app"),
+        ("A_PASSWORD", "postgres"),
+        ("B_PASSWORD", "ab-12"),
+        ("DB_USER", "harmless-name"),
+    ]);
+    remember_assignments("export A_SECRET=assigned-1; B_TOKEN=$FROM_ELSEWHERE x --cluster-token=cluster-1");
+
+    let text = r#"<tr0ub"4dor> "tr0ub\"4dor" tr0ub"4dor-and-more second-line in-the-url assigned-1"#;
+    assert_eq!(mask(text), r#"<***> "***" *** *** *** ***"#);
+    let harmless = "postgres ab-12 harmless-name $FROM_ELSEWHERE cluster-1 db/app";
+    assert_eq!(mask(harmless), harmless);
 }
 
 #[test]
@@ -70,7 +106,7 @@ proptest! {
     fn masking_keeps_any_text_valid(
         pieces in prop::collection::vec(prop::sample::select(vec![
             "://", ":", "@", "@tcp(", "=", "'", "\"", "\\", " ", "\n", "/", ",", "é", "1", "http", "--user", "password",
-            "--token", "Authorization: Basic",
+            "--token", "Authorization: Basic", "mysql -p", "redis-cli -a", "-----BEGIN PRIVATE KEY",
         ]), 0..12),
     ) {
         let masked = mask(&pieces.concat());

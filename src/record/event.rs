@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::round::RoundReport;
 use crate::id::ProcessId;
-use crate::mask::mask;
+use crate::mask::{mask, remember_assignments};
 
 /// The version of the record. It increases when a field is removed or changes its meaning.
 pub(crate) const FORMAT: &str = "playdead-record/1";
@@ -33,7 +33,7 @@ pub(crate) enum Event {
         scenario: String,
         about: String,
         seed: u64,
-        /// Only for a storm. Its credentials are already masked.
+        /// Only for a storm.
         #[serde(skip_serializing_if = "Option::is_none")]
         replay: Option<String>,
         nodes: Vec<String>,
@@ -157,21 +157,29 @@ impl Event {
     /// Masks credentials in every field that can hold a command, its output or an error.
     pub(super) fn mask_credentials(&mut self) {
         let texts: Vec<&mut String> = match self {
-            Self::Start { scenario, about, plan, .. } => {
-                [scenario, about].into_iter().chain(plan.iter_mut().flatten()).collect()
+            Self::Start { scenario, about, replay, plan, .. } => {
+                for [_, step] in plan.iter() {
+                    remember_assignments(step);
+                }
+                [scenario, about].into_iter().chain(replay).chain(plan.iter_mut().flatten()).collect()
             }
-            Self::Begin { text, .. } | Self::Note { text } | Self::Picked { value: text, .. } => vec![text],
+            Self::Begin { text, .. }
+            | Self::Phase { text }
+            | Self::Note { text }
+            | Self::Picked { value: text, .. } => vec![text],
             Self::End { failed: reason, .. } | Self::Member { why: reason, .. } => reason.iter_mut().collect(),
             Self::Fault { text, faults, .. } => faults.iter_mut().flat_map(strings).chain([text]).collect(),
             Self::Command { command, said, .. } => vec![command, said],
             Self::Probe { text, report, .. } => strings(report).into_iter().chain([text]).collect(),
             Self::Expect { what, seen, .. } => vec![what, seen],
             Self::Round(report) => report.texts(),
-            Self::Phase { .. } | Self::Client { .. } => Vec::new(),
             Self::Finish { failed, .. } => failed.iter_mut().collect(),
-            Self::Edge { .. } | Self::Over { .. } | Self::Healed { .. } | Self::Node { .. } | Self::Leader { .. } => {
-                Vec::new()
-            }
+            Self::Client { .. }
+            | Self::Edge { .. }
+            | Self::Over { .. }
+            | Self::Healed { .. }
+            | Self::Node { .. }
+            | Self::Leader { .. } => Vec::new(),
         };
         for text in texts {
             *text = mask(text);

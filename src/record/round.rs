@@ -243,11 +243,15 @@ impl RoundReport {
     }
 
     pub(super) fn texts(&mut self) -> Vec<&mut String> {
-        self.reasons
-            .iter_mut()
-            .chain(&mut self.first_error)
-            .chain(&mut self.failover_line)
-            .chain(&mut self.exited)
-            .collect()
+        let mut texts = Vec::from_iter(&mut self.reasons);
+        for text in [&mut self.hint, &mut self.first_error, &mut self.failover_line, &mut self.exited] {
+            texts.extend(text);
+        }
+        if let Some(etcd) = &mut self.etcd {
+            texts.push(&mut etcd.summary);
+            texts.extend(&mut etcd.first_message);
+            texts.extend(&mut etcd.last_messages);
+        }
+        texts
     }
 }

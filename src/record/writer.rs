@@ -22,6 +22,9 @@ use crate::mask::Masked;
 /// Minimum interval between updates of the views during a run.
 const BETWEEN_VIEWS: Duration = Duration::from_secs(1);
 
+/// How much of a file is searched for a NUL byte, as in Git.
+const TEXT_SAMPLE_BYTES: usize = 8000;
+
 /// Renders a drill's report from its events so far, and from its outcome once it has one.
 type DrillReporter = Box<dyn Fn(&[Stamped], Option<RunResult>) -> DrillReport + Send + Sync>;
 
@@ -171,10 +174,16 @@ impl Record {
         }
     }
 
-    /// Copies the first `length` bytes of a file into the record. Its format is unknown, so masking could corrupt it.
-    pub(crate) fn copy_unmasked(&self, name: &str, from: &File, length: u64) -> Result<()> {
-        if let Some(mut copy) = self.create(name)? {
-            std::io::copy(&mut from.take(length), &mut copy)?;
+    /// Copies the first `length` bytes of a file into the record. A binary file is not masked, which would corrupt it.
+    pub(crate) fn copy_work_file(&self, name: &str, from: &File, length: u64) -> Result<()> {
+        let Some(mut copy) = self.create(name)? else { return Ok(()) };
+        let mut content = Vec::new();
+        from.take(length).read_to_end(&mut content)?;
+
+        if is_text(&content) {
+            std::io::copy(&mut Masked::new(content.as_slice()), &mut copy)?;
+        } else {
+            copy.write_all(&content)?;
         }
         Ok(())
     }
@@ -278,6 +287,11 @@ impl Inner {
         }
         written.context("cannot write events.jsonl")
     }
+}
+
+/// A log that was truncated while its writer had it open begins with NUL bytes.
+fn is_text(content: &[u8]) -> bool {
+    !content.iter().skip_while(|byte| **byte == 0).take(TEXT_SAMPLE_BYTES).any(|byte| *byte == 0)
 }
 
 /// Rounded to whole microseconds.

@@ -71,7 +71,7 @@ impl WorkFiles {
     /// A file that cannot be copied does not change the outcome of the run.
     pub(super) fn save(mut self, record: &Record) {
         for WorkFile { name, file, length } in self.kept {
-            if record.copy_unmasked(&format!("work/{name}"), &file, length).is_err() {
+            if record.copy_work_file(&format!("work/{name}"), &file, length).is_err() {
                 self.left_out.push(name);
             }
         }

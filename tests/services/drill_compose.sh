@@ -60,3 +60,39 @@ test_a_health_check_that_uses_etcd_ends_the_drill() {
   ends 1 playdead drill "${options[@]}" --kinds all-refused
   says 'runs etcdctl in the container' 'disable the health check'
 }
+
+# plans_kill OPTION...: whether a storm would kill a member.
+plans_kill() {
+  ends 0 playdead storm --for 60s --seed 1 --dry-run "$@"
+  [[ $said = *'  kill '* ]]
+}
+
+test_a_storm_kills_a_member_with_volatile_data_only_on_request() {
+  server='etcd --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://0.0.0.0:2379 --data-dir'
+  project etcd <<END
+one: { <<: *base, container_name: one, command: '$server /tmp/data' }
+END
+  becomes 'one:yes/yes' --compose .
+  not plans_kill --compose .
+  says 'left out of the storm: kill, because one has its data on a tmpfs (/tmp)'
+  plans_kill --compose . --kinds kill
+  commands="commands = { kill = 'docker kill one', start = 'docker start one' }"
+  echo "nodes.one = { container = 'one', check = 'etcd', $commands }" >nodes.toml
+  plans_kill --nodes nodes.toml
+
+  project etcd <<END
+one: { <<: *base, container_name: one, command: '$server /data', tmpfs: [/tmp, /cache] }
+END
+  becomes 'one:yes/yes' --compose .
+  plans_kill --compose .
+}
+
+# tier: extra
+test_a_default_drill_keeps_the_data_on_a_tmpfs() {
+  start_project none
+  etcdctl --endpoints "$(address_of m1):2379" put kept yes
+  drill 0 "${options[@]}"
+  holds '.rounds[-1] | .kind == "all-restart" and .result == "skipped" and .code == "volatile-data"'
+  grep 'm1 has its data on a tmpfs (/tmp)' drill.json
+  [ "$(etcdctl --endpoints "$(address_of m1):2379" get kept --print-value-only)" = yes ]
+}

@@ -81,7 +81,7 @@ signal_drill() {
   [ "$1" = own ] || pid=$(pgrep --oldest -f "^$PLAYDEAD sudo-drill")
   kill "-$2" "$pid"
   not wait $!
-  eventually not pgrep -x playdead
+  eventually not pgrep -x 'playdead|pd-guard'
   not compgen -G "/sys/fs/cgroup/$(group_name)"
   not compgen -G "/sys/fs/cgroup/*/$(group_name)"
 }

@@ -39,8 +39,8 @@ command or service keeps no connection between operations. power-cycle is a host
 its connections. `playdead explain KIND` describes each of these failures.
 
 --etcd has its own rounds. By default, it runs all except restore in the private cluster, and those up to all-restart \
-on your own cluster. long-outage and restore need the private cluster. The start rounds need COMMAND, and always run \
-last:";
+on your own cluster. It leaves out all-restart if a member without its own kill command would lose its data, as on a \
+tmpfs. long-outage and restore need the private cluster. The start rounds need COMMAND, and always run last:";
 const PAIR_KINDS: &str = "--leads adds these rounds with two copies. Without --request, only they run by default:";
 
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]

@@ -36,7 +36,8 @@ pub(crate) struct StormArgs {
     ///
     /// The default is dead-host, plus partition if there are several members, plus kill if every member can be killed
     /// and started, plus pause with --compose. Containers in a nodes file are killed by default only if they have kill
-    /// and start commands.
+    /// and start commands. The default leaves out kill if a member would lose its data, as on a tmpfs or an emptyDir,
+    /// unless it has its own kill command.
     #[arg(long, ignore_case = true, value_name = "KIND", value_delimiter = ',')]
     #[arg(value_parser = Trimmed(EnumValueParser::<StormKind>::new()), hide_possible_values = true)]
     pub(crate) kinds: Vec<StormKind>,

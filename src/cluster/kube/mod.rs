@@ -4,6 +4,7 @@ mod control;
 mod deadlock;
 mod kubectl;
 mod pod;
+mod storage;
 
 pub(super) mod objects;
 

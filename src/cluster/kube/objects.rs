@@ -67,6 +67,15 @@ pub(in crate::cluster) struct PodSpec {
     pub(in crate::cluster) node_name: String,
     pub(in crate::cluster) containers: Vec<Container>,
     pub(in crate::cluster) termination_grace_period_seconds: u64,
+    pub(super) volumes: Vec<Volume>,
+}
+
+#[derive(Clone, Deserialize)]
+pub(super) struct Volume {
+    pub(super) name: String,
+    /// Its only key is the kind of volume, such as `emptyDir`.
+    #[serde(flatten)]
+    pub(super) source: BTreeMap<String, IgnoredAny>,
 }
 
 #[derive(Clone, Default, Deserialize)]
@@ -77,6 +86,22 @@ pub(in crate::cluster) struct Container {
     pub(in crate::cluster) args: Vec<String>,
     pub(in crate::cluster) ports: Vec<Port>,
     pub(super) readiness_probe: Option<Probe>,
+    pub(super) env: Vec<Variable>,
+    pub(super) volume_mounts: Vec<VolumeMount>,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Variable {
+    pub(super) name: String,
+    pub(super) value: String,
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct VolumeMount {
+    pub(super) name: String,
+    pub(super) mount_path: String,
 }
 
 #[derive(Clone, Deserialize)]

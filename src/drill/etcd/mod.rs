@@ -9,6 +9,7 @@ mod history;
 mod lab;
 mod no_proxy;
 mod shared;
+mod volatile;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use nix::unistd::User;
 
 pub(super) use self::census::{CensusLog, take_censuses};
 pub(crate) use self::forward::Forward;
@@ -57,6 +59,8 @@ pub(crate) struct Etcd {
     /// Where health checks come from. Without one, each member is checked in its own namespace.
     observer: Option<Observer>,
     lab: Option<PrivateLab>,
+    /// Describes a member that must not be killed, because it would lose its data.
+    volatile_member: Option<String>,
     /// Set by the census. Until then drill sends no v2 request, which would count as that of a client.
     has_v2_client: AtomicBool,
 }
@@ -90,6 +94,7 @@ impl Etcd {
             checked,
             observer,
             lab: None,
+            volatile_member: None,
             has_v2_client: false.into(),
         };
         for node in nodes {
@@ -193,6 +198,12 @@ impl Etcd {
             Some(lab) => lab.client_port.authority(&member.node.name, member.endpoints.preferred),
             None => member.endpoints.authority(),
         }
+    }
+
+    /// Does nothing unless this is a private cluster with TLS.
+    pub(super) fn give_client_key_to(&self, user: &User) -> Result<()> {
+        let certificates = self.lab.as_ref().and_then(|lab| lab.client_port.tls.as_ref());
+        certificates.map_or(Ok(()), |files| files.give_client_key_to(user))
     }
 
     fn is_lab_with_tls(&self) -> bool {

@@ -15,6 +15,7 @@ use crate::fault::{
 use crate::inject::companion::Companions;
 use crate::inject::fault_plan::{FaultPlan, FaultPlans, Naming, now};
 use crate::inject::netns::localhost::missing_localhost;
+use crate::inject::netns::machine_name::missing_machine_addresses;
 use crate::inject::netns::sockets::Sockets;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
 use crate::inject::netns::{kernel, processes};
@@ -193,6 +194,9 @@ impl<'a> Part<'a> {
         let addresses_of = |peer: &PeerSpec| -> Result<_> {
             let mut addresses = resolve_peer(target, peer)?;
             addresses.extend(missing_localhost(&snapshot, &addresses)?);
+            if let Host::Name(_) = peer.host {
+                addresses.extend(missing_machine_addresses(&snapshot, &addresses)?);
+            }
             Ok(addresses)
         };
 

@@ -10,6 +10,7 @@ pub(crate) mod launch;
 pub mod pod;
 mod ports;
 mod rootless;
+mod storage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -28,6 +29,7 @@ pub(crate) use self::forwarder::{Forwarder, Forwarders};
 use self::inspect::Engine;
 pub(crate) use self::inspect::{Details, running};
 pub(crate) use self::ports::PublishedPort;
+pub(crate) use self::storage::volatile_storage;
 use super::netns::NetNs;
 use crate::id::ProcessId;
 

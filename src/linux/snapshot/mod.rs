@@ -34,7 +34,7 @@ use super::process::table::ProcessTable;
 use crate::id::ProcessId;
 
 /// Debian's `/etc/hosts` maps the host name to this address, which no device has.
-const HOST_NAME_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
+pub(crate) const HOST_NAME_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 
 /// A lazily filled view of one namespace. Its methods fail if the namespace cannot be entered or the kernel refuses a
 /// listing.

@@ -72,6 +72,8 @@ pub(crate) enum Outcome {
     },
     /// The same for a working service, if another member's turn tests the round.
     NotUsed,
+    /// The round would erase the data of the member that this describes.
+    VolatileData(String),
     Cached(CacheSign),
     /// `None` on a cluster whose counts include other clients.
     WatchesMissing(Option<Shortage>),
@@ -292,6 +294,7 @@ impl Outcome {
             | Self::Started(_)
             | Self::Restarted { .. } => (Passed, "ok"),
             Self::NotUsed => (Skipped, "not-used"),
+            Self::VolatileData(_) => (Skipped, "volatile-data"),
             Self::WatchesOwnKeys => (Skipped, "catch-up-unproven"),
             Self::Exited { .. } => (Failed, "exited"),
             Self::CheckFailed { .. } => (Failed, "check-failed"),

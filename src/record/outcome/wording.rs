@@ -51,6 +51,8 @@ impl Outcome {
             Self::Restarted { is_start: false } => summary("after a restart"),
             Self::Restarted { is_start: true } => summary("after a restart").hint(MOVE_TO_SETUP),
             Self::NotUsed => summary("the service did not use it"),
+            Self::VolatileData(member) => summary("would erase the cluster's data")
+                .hint(format!("{member}; to kill it anyway, name this round in --kinds")),
             Self::WatchesOwnKeys => summary("watches its own keys")
                 .hint("if other programs also write a watched key, make --request write that key and wait for it"),
 

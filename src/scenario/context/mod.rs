@@ -41,6 +41,7 @@ use crate::linux::file::read_text;
 use crate::linux::netns::NetNs;
 use crate::linux::process::privilege::Privilege;
 use crate::linux::thread::lock;
+use crate::mask::remember_variables;
 use crate::ops::{Executor, node_hosts};
 use crate::session::sudo;
 use crate::strict;
@@ -108,6 +109,7 @@ impl ScenarioContext {
             let scenario = parse(&text).map_err(file_error)?;
             (text, scenario, cluster::directory_of(file))
         };
+        remember_variables(&scenario.env);
         // This must precede the first session, which is told at its start.
         if scenario.strict || strict::is_on() {
             strict::set(true);

@@ -4,6 +4,7 @@ use anyhow::{Result, bail};
 
 use super::lab_route::LabVictims;
 use super::{Storm, StormKind};
+use crate::cleanup::data_loss::find_volatile;
 use crate::cluster::{Cluster, Node, Question, ResolvedNode};
 use crate::error::Usage;
 use crate::fault::Overrides;
@@ -71,10 +72,23 @@ impl Victims {
         let has_commands = |node: &Node| node.commands.kill.is_some() && node.commands.start.is_some();
         let kills_by_default =
             |node: &Node| can_kill(node) && (node.container().is_none() || in_project(node) || has_commands(node));
+        let mut kills = chosen.iter().all(kills_by_default);
+        if kills
+            && storm.kinds.is_empty()
+            && let Some(volatile) = find_volatile(&chosen)?
+        {
+            let note =
+                format!("left out of the storm: kill, because {volatile}; to kill it anyway, name kill in --kinds");
+            if !has_network && !chosen.iter().all(in_project) {
+                bail!(Usage(format!("the storm has no kind of fault left; {note}")));
+            }
+            notes.push(note);
+            kills = false;
+        }
         let kinds = [
             (StormKind::DeadHost, has_network),
             (StormKind::Partition, has_network && chosen.len() > 1),
-            (StormKind::Kill, chosen.iter().all(kills_by_default)),
+            (StormKind::Kill, kills),
             (StormKind::Pause, chosen.iter().all(in_project)),
         ];
         let default_kinds = kinds.into_iter().filter_map(|(kind, is_possible)| is_possible.then_some(kind)).collect();

@@ -3,3 +3,5 @@
 mod all_addresses;
 mod devices;
 mod gateway;
+
+testkit::shell_modules!(machine_name);

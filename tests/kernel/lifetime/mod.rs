@@ -4,4 +4,4 @@ mod interrupted;
 mod leases_and_holds;
 mod rollback;
 
-testkit::shell_modules!(after, heal, remote_commit, remote_hold, replacing);
+testkit::shell_modules!(after, heal, killed, remote_commit, remote_hold, replacing);

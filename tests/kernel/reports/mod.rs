@@ -3,4 +3,4 @@
 mod doctor;
 mod dry_run;
 
-testkit::shell_modules!(advice, hung_tools, messages, saved_firewall, terminal);
+testkit::shell_modules!(advice, hung_tools, man_pages, messages, saved_firewall, terminal);

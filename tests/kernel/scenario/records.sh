@@ -74,6 +74,24 @@ test_credentials_are_masked_in_output_logs_and_errors_before_they_are_truncated(
   says 'postgres://app:***@db/app'
 }
 
+test_no_file_has_the_value_of_a_secret_variable_or_the_password_of_a_client() {
+  nodes 2 'log = "server.log"'
+  echo 'env = { API_TOKEN = "s3cret-of-file", REGION = "harmless-1" }' >>nodes.toml
+  cat >leak <<'END'
+echo "login with $DB_PASSWORD, $API_TOKEN and $A_SECRET in $REGION as $SHORT_PASSWORD" | tee server.log "$PLAYDEAD_WORK/text"
+printf 'a\0password=1' >"$PLAYDEAD_WORK/binary"
+exit 1
+END
+  DB_PASSWORD=s3cret-of-caller SHORT_PASSWORD=app ends 3 record "run.command = ': redis-cli -a s3cret ping'" \
+    "run.command = 'A_SECRET=s3cret-of-step sh leak'"
+  echo "$said" >printed
+  ends 1 grep -r s3c printed o
+  for file in o/{output/2.txt,logs/n1.log,work/text,events.jsonl,junit.xml}; do
+    grep -F 'login with ***, *** and *** in harmless-1 as app' $file
+  done
+  printf 'a\0password=1' | cmp - o/work/binary
+}
+
 test_user_text_stays_text_in_every_view() {
   sed -i '1i about = "# ![x](http://h/x.png)\\n\\n<b>"' nodes.toml
   ends 3 record "run.command = ': tests/__init__.py 2*3*4 | cat'" 'name = "]]></text>&amp;\n`a`", expect.command = "false"' \
@@ -107,7 +125,8 @@ END
 
   ends 3 record "run.command = 'sh fill'" "expect.command = 'false'"
   [ "$(cd o/work && find . -not -type d | sort | xargs)" = './large ./logs/.a ./logs/a' ]
-  [ "$(cat o/work/logs/a)" = password=s3cret ]
+  [ "$(cat o/work/logs/a)" = 'password=***' ]
+  cmp -n 20M o/work/large /dev/zero
   says 'some files in $PLAYDEAD_WORK were not saved: fifo,directory-link,link,larger;'
 
   ends 3 record "run.command = 'cd \$PLAYDEAD_WORK; touch \$(seq 250); false'"

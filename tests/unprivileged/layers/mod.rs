@@ -28,7 +28,7 @@ const LAYERS: [(&str, &[&str]); 24] = [
     ("record", &["linux", "mask"]),
     ("render", &["cluster", "fault", "inject", "ops", "probe", "record"]),
     ("session_server", &["api", "cluster", "fault", "inject", "linux", "ops", "record", "render", "session"]),
-    ("cleanup", &["cluster", "inject", "lab", "linux"]),
+    ("cleanup", &["cluster", "inject", "lab", "linux", "mask"]),
     ("recorded_run", &["cleanup", "cluster", "fault", "inject", "linux", "ops", "record"]),
     (
         "scenario",

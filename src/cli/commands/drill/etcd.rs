@@ -224,7 +224,7 @@ fn place_service(drill: &mut Drill) -> Result<(), Usage> {
 
 fn connect(selection: &Selection, args: &DrillArgs, drill: &Drill, source: Source) -> Result<(Etcd, Executor)> {
     let cluster = &selection.cluster;
-    let (etcd, cluster) = match source {
+    let (mut etcd, cluster) = match source {
         Source::PrivateLab => Etcd::in_private_lab(&args.lab_conditions())?,
         Source::Url(contact) => (Etcd::at_url(contact, &request_namespace(cluster, drill)?)?, Arc::clone(cluster)),
         Source::Nodes => {
@@ -233,6 +233,9 @@ fn connect(selection: &Selection, args: &DrillArgs, drill: &Drill, source: Sourc
             (Etcd::of_nodes(cluster, &tls_files, &request_namespace(cluster, drill)?)?, Arc::clone(cluster))
         }
     };
+    if args.kinds.is_empty() {
+        etcd.protect_volatile_data()?;
+    }
     Ok((etcd, privileges::for_rules(&cluster, false, Credentials::default())?))
 }
 

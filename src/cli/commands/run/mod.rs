@@ -141,7 +141,7 @@ fn run_plan(
 /// Runs the cleanup process of a scenario, and reports on stderr what it could not restore.
 pub(in crate::cli) fn guard() -> ExitCode {
     for error in restore::guard() {
-        out::error(&format!("scenario cleanup failed: {error:#}"));
+        out::error(&format!("cleanup failed: {error:#}"));
     }
     ExitCode::SUCCESS
 }

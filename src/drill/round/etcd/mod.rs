@@ -214,6 +214,9 @@ impl Turn<'_, '_> {
     }
 
     fn run_and_record(&mut self) -> Result<RoundReport> {
+        if let Some(outcome) = self.state.etcd.left_out(self.plan) {
+            return Ok(RoundReport::default().with_outcome(outcome));
+        }
         if let Err(obstacle) = self.state.etcd.check_needs(self.plan) {
             return Ok(RoundReport::default().with_outcome(Outcome::Unavailable(format!("{obstacle:#}"))));
         }

@@ -220,7 +220,8 @@ impl Turn<'_, '_> {
     fn is_last_turn_of_this_run(&self) -> bool {
         let plans = self.execution.drill.etcd_plans().iter();
         let mut later = plans.skip_while(|plan| plan.name != self.plan.name).skip(1);
-        let next = later.find(|plan| self.state.etcd.check_needs(plan).is_ok());
+        let next =
+            later.find(|plan| self.state.etcd.check_needs(plan).is_ok() && self.state.etcd.left_out(plan).is_none());
         let has_next_turn = self.plan.needs_every_turn() && !self.state.turns.pending.is_empty();
         !has_next_turn && next.is_none_or(|plan| plan.starts_service())
     }

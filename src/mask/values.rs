@@ -1,0 +1,82 @@
+//! The values of secret variables, which are masked wherever they appear.
+//!
+//! They come from this process's environment, and from the variables that it gives to commands. The set only grows, and
+//! is shared by the whole process, so that no message can miss it.
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::ops::Range;
+use std::sync::{LazyLock, PoisonError, RwLock};
+
+use super::{find_by_context, in_assignment, is_named, is_secret_name, name_before};
+
+/// A shorter value cannot be told from other text.
+const MIN_BYTES: usize = 6;
+/// The same for a value that may be an ordinary word or number, such as `postgres`.
+const MIN_PLAIN_BYTES: usize = 9;
+
+static VALUES: LazyLock<RwLock<BTreeSet<String>>> =
+    LazyLock::new(|| RwLock::new(std::env::vars_os().flat_map(|(name, value)| secrets_of(&name, &value)).collect()));
+
+/// Masks the secrets among these variables from now on.
+pub(crate) fn remember_variables(variables: impl IntoIterator<Item = (impl AsRef<OsStr>, impl AsRef<OsStr>)>) {
+    for (name, value) in variables {
+        let secrets = secrets_of(name.as_ref(), value.as_ref());
+        VALUES.write().unwrap_or_else(PoisonError::into_inner).extend(secrets);
+    }
+}
+
+/// The same for the variables that a shell command sets, as in `DB_PASSWORD=x ./test`.
+pub(crate) fn remember_assignments(command: &str) {
+    let text = command.as_bytes();
+    for (equals, _) in command.match_indices('=') {
+        let is_variable = !name_before(text, equals).iter().any(u8::is_ascii_lowercase);
+        if is_variable && let Some(secret) = in_assignment(text, equals) {
+            let value = String::from_utf8_lossy(&text[secret]);
+            if !value.starts_with(['$', '`']) {
+                let secrets = spellings(value.trim_end_matches(';'));
+                VALUES.write().unwrap_or_else(PoisonError::into_inner).extend(secrets);
+            }
+        }
+    }
+}
+
+/// Where the text has one of the values.
+pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
+    let values = VALUES.read().unwrap_or_else(PoisonError::into_inner);
+    let mut found = Vec::new();
+    let mut offset = 0;
+    for chunk in text.utf8_chunks() {
+        for value in values.iter() {
+            for (start, _) in chunk.valid().match_indices(value) {
+                found.push(offset + start..offset + start + value.len());
+            }
+        }
+        offset += chunk.valid().len() + chunk.invalid().len();
+    }
+    found
+}
+
+/// The whole value if the name marks it as a secret, and otherwise a part such as the password of a URL.
+fn secrets_of(name: &OsStr, value: &OsStr) -> Vec<String> {
+    if is_secret_name(name.as_encoded_bytes()) || is_named(name.as_encoded_bytes(), "pass") {
+        return spellings(&value.to_string_lossy());
+    }
+    let assignment = [name.as_encoded_bytes(), b"=", value.as_encoded_bytes()].concat();
+    let parts = find_by_context(&assignment).into_iter();
+    parts.flat_map(|part| spellings(&String::from_utf8_lossy(&assignment[part]))).collect()
+}
+
+/// Each line of a secret that is long enough, as it is and as JSON or a log would escape it.
+fn spellings(secret: &str) -> Vec<String> {
+    let mut spellings = Vec::new();
+    for line in secret.lines().map(str::trim) {
+        let is_word = line.bytes().all(|byte| byte.is_ascii_lowercase());
+        let is_number = line.bytes().all(|byte| byte.is_ascii_digit());
+        if line.len() >= if is_word || is_number { MIN_PLAIN_BYTES } else { MIN_BYTES } {
+            spellings.push(line.to_owned());
+            spellings.push(line.replace('\\', r"\\").replace('"', r#"\""#));
+        }
+    }
+    spellings
+}

@@ -21,7 +21,7 @@ END
 m1: { <<: *base, image: localhost/etcd, command: sh start m1 }
 m2: { <<: *base, image: localhost/etcd, command: sh start m2 }
 m3: { <<: *base, image: localhost/etcd, command: sh start m3 }
-app: { <<: *base, command: /usr/bin/python3 agent.py --ttl 3 --defect $1, restart: unless-stopped, ports: ["8000:8000"],
+app: { <<: *base, command: /usr/bin/python3 agent.py --ttl 3 ${1:+--defect $1}, restart: unless-stopped, ports: ["8000:8000"],
   healthcheck: { test: "${2:-true}", interval: 1s },
   environment: ["ETCD_ENDPOINTS=m1:2379,m2:2379,m3:2379"] }
 END
@@ -89,7 +89,7 @@ END
 
 # tier: extra
 test_a_default_drill_keeps_the_data_on_a_tmpfs() {
-  start_project none
+  start_project ''
   etcdctl --endpoints "$(address_of m1):2379" put kept yes
   drill 0 "${options[@]}"
   holds '.rounds[-1] | .kind == "all-restart" and .result == "skipped" and .code == "volatile-data"'

@@ -82,7 +82,6 @@ test_after_sigkill_the_rules_vanish_and_the_next_heal_or_scoped_fault_removes_th
     hold dead-host 10.0.0.2 --scope command
     kill -9 $holder
     eventually has_no_rules
-    echo >fault.end
     wait $holder || true
     eventually sh -c "! grep -qs . $home/playdead-scope-*/cgroup.procs"
     playdead $next

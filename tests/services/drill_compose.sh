@@ -85,6 +85,11 @@ one: { <<: *base, container_name: one, command: '$server /data', tmpfs: [/tmp, /
 END
   becomes 'one:yes/yes' --compose .
   plans_kill --compose .
+
+  docker run --detach --rm --volume /usr:/usr:ro --label "com.docker.compose.project.working_dir=$PWD" \
+    --label com.docker.compose.service=two --label com.docker.compose.project=test localhost/etcd $server /data
+  not plans_kill --compose .
+  says 'two runs in a --rm container'
 }
 
 # tier: extra

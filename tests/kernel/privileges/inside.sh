@@ -49,7 +49,7 @@ test_without_a_prefix_the_command_keeps_its_environment_input_and_signals() {
   export VIRTUAL_ENV=/run/venv LD_LIBRARY_PATH=/run/lib PATH=/run/venv/bin:$PATH
   umask 002
   inside='playdead dead-host 10.0.0.1 --netns n2 --inside'
-  show='env | sort; id; pwd; umask; grep -E "^(Cap|NoNew|SigBlk)" /proc/self/status; cat'
+  show='env -u PLAYDEAD_COMMAND | sort; id; pwd; umask; grep -E "^(Cap|NoNew|SigBlk)" /proc/self/status; cat'
   as_tester sh -c "$show" <<<input >direct
   as_tester $inside -- sh -c "$show" <<<input >wrapped
   diff direct wrapped

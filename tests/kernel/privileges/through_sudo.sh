@@ -8,7 +8,7 @@ test_command_keeps_the_callers_environment_streams_and_exit_code() {
   hosts 1
   export VIRTUAL_ENV=/run/venv LD_LIBRARY_PATH=/run/lib PATH=/run/venv/bin:$PATH
   umask 027
-  show='env | sort; id; pwd; umask; ulimit -n; ls /proc/self/fd; grep -E "^(Cap|NoNew|SigBlk)" /proc/self/status; cat'
+  show='env -u PLAYDEAD_COMMAND | sort; id; pwd; umask; ulimit -n; ls /proc/self/fd; grep -E "^(Cap|NoNew|SigBlk)" /proc/self/status; cat'
   as_tester sh -c "$show" <<<input >direct
   as_tester playdead dead-host 10.0.0.1 -- sh -c "$show" <<<input >wrapped
   diff direct wrapped

@@ -19,7 +19,7 @@ from etcd_tables.records import read_turns
 
 from .catalog import METHODS, Service, services
 from .example import prepared
-from .results import Run, load_runs, save_run
+from .results import NOT_FAILED, Run, load_runs, save_run
 
 MAX_ATTEMPTS = 3
 VERDICT_EXIT_CODES = (0, 3)
@@ -31,10 +31,8 @@ def read_verdict(record: Path) -> Run | None:
     if not turns:
         return None
     last = turns[-1]
-    if last["result"] not in ("passed", "failed") and last["code"] != "not-affected":
+    if last["result"] != "failed" and last["code"] not in NOT_FAILED:
         return None
-    if last["result"] == "passed" and any(turn["step_down_unseen"] for turn in turns):
-        return Run("step-down-unseen")
     return Run(last["code"], last["both_led_ms"] / 1000)
 
 

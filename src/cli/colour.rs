@@ -11,7 +11,7 @@ use anstream::stream::RawStream;
 use anstream::{AutoStream, ColorChoice};
 use clap::builder::styling::AnsiColor::{self, Green, Red, Yellow};
 
-const VERDICTS: [(&str, AnsiColor); 16] = [
+const VERDICTS: [(&str, AnsiColor); 15] = [
     ("ok", Green),
     ("yes", Green),
     ("passed", Green),
@@ -26,7 +26,6 @@ const VERDICTS: [(&str, AnsiColor); 16] = [
     ("unknown", Yellow),
     ("limited", Yellow),
     ("warning", Yellow),
-    ("HUNG", Yellow),
     ("UNTESTED", Yellow),
 ];
 
@@ -82,7 +81,7 @@ mod tests {
             ),
             ("no fault  none  ok, failover", "no fault  none  <32>ok<0>, failover"),
             ("FAILED step 2: no quorum\né: passed [1 s]", "<31>FAILED<0> step 2: no quorum\né: <32>passed<0> [1 s]"),
-            ("FAILED_TESTS: HUNGRY", "FAILED_TESTS: HUNGRY"),
+            ("FAILED_TESTS: UNTESTEDNESS", "FAILED_TESTS: UNTESTEDNESS"),
             ("hush: NOT as expected\n", "hush: <31>NOT as expected<0>\n"),
             ("playdead: unknown node \"yes\"", "playdead: unknown node \"yes\""),
         ] {

@@ -31,7 +31,7 @@ use crate::session::sudo;
 const SUBCOMMAND: &str = "sudo-drill";
 
 /// The prefixes of the variables that playdead itself obeys. Without them, root could drill another cluster than the
-/// caller meant, or without `--strict`.
+/// caller meant.
 const OWN_SETTINGS: [&str; 12] = [
     "PLAYDEAD_",
     "ETCDCTL_",

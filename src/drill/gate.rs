@@ -1,21 +1,17 @@
 //! Decides what a round's result means for the exit code.
 //!
-//! The judges give the same result for the same evidence. What `--kinds`, `--strict` and `--accept` make of that result
-//! is decided here.
+//! The judges give the same result for the same evidence. What `--kinds`, `--allow-offline` and `--accept` make of that
+//! result is decided here.
 
-use crate::record::outcome::{Note, Outcome, PairOutcome};
+use crate::record::outcome::{Note, Outcome};
 use crate::record::{RoundReport, RoundResult};
 
 #[derive(Debug, Clone, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent options")]
 pub(crate) struct Gate {
     /// The rounds of `--accept`.
     pub(crate) accepted: Vec<&'static str>,
-    pub(crate) is_strict: bool,
     pub(crate) allows_offline: bool,
     pub(crate) has_kinds: bool,
-    /// Whether the drill would test nothing without its start rounds.
-    pub(crate) has_only_starts: bool,
 }
 
 impl Gate {
@@ -26,17 +22,14 @@ impl Gate {
             parts.extend(report.hint);
             return RoundReport { result: RoundResult::Skipped, hint: Some(parts.join("; ")), ..report };
         }
-        if self.is_strict && !self.allows_offline && has_passed_with_long_lease(&report) {
+        if !self.allows_offline && has_passed_with_long_lease(&report) {
             report = report.with_outcome(Outcome::LongLease);
-        }
-        if self.is_strict && report.has_passed_without_step_down() {
-            report = report.with_outcome(Outcome::Pair(PairOutcome::StepDownUnseen));
         }
         report.accepted = self.accepts(&report);
         report
     }
 
-    /// Whether a client that keeps no connection may pass without `forgotten`. That has no cure, so strict allows it.
+    /// Whether a client that keeps no connection may pass without `forgotten`. That fault cannot affect it.
     pub(super) fn may_skip_forgotten(&self) -> bool {
         !self.has_kinds
     }
@@ -49,10 +42,9 @@ impl Gate {
     fn skips(&self, report: &RoundReport) -> bool {
         let Some(etcd) = &report.etcd else { return false };
         match etcd.outcome {
-            Outcome::CatchUpUnproven => self.allows_offline || (!self.has_kinds && !self.is_strict),
+            Outcome::CatchUpUnproven => self.allows_offline,
             // Here a request has waited in vain, so a round that the user has named stays untested.
-            Outcome::MissedFirstWrite => !self.has_kinds && (self.allows_offline || !self.is_strict),
-            Outcome::StartsOnlyOnce(_) => !self.has_only_starts && !self.is_strict,
+            Outcome::MissedFirstWrite => self.allows_offline && !self.has_kinds,
             _ => false,
         }
     }
@@ -81,22 +73,20 @@ mod tests {
     }
 
     #[test]
-    fn strict_allows_only_the_skips_without_a_cure() {
+    fn only_a_round_without_a_cure_is_skipped_by_default() {
         let gates = [
             Gate::default(),
             Gate { has_kinds: true, ..Gate::default() },
-            Gate { has_kinds: true, has_only_starts: true, ..Gate::default() },
-            Gate { is_strict: true, ..Gate::default() },
-            Gate { is_strict: true, allows_offline: true, ..Gate::default() },
+            Gate { allows_offline: true, ..Gate::default() },
             Gate { has_kinds: true, allows_offline: true, ..Gate::default() },
         ];
         for (outcome, skips) in [
-            (Outcome::CatchUpUnproven, [true, false, false, false, true, true]),
-            (Outcome::MissedFirstWrite, [true, false, false, false, true, false]),
-            (Outcome::StartsOnlyOnce("exists".into()), [true, true, false, false, false, true]),
-            (Outcome::WatchesOwnKeys, [true; 6]),
-            (Outcome::NotUsed, [true; 6]),
-            (Outcome::WatchCancelled, [false; 6]),
+            (Outcome::CatchUpUnproven, [false, false, true, true]),
+            (Outcome::MissedFirstWrite, [false, false, true, false]),
+            (Outcome::StartsOnlyOnce("exists".into()), [false; 4]),
+            (Outcome::WatchesOwnKeys, [true; 4]),
+            (Outcome::NotUsed, [true; 4]),
+            (Outcome::WatchCancelled, [false; 4]),
         ] {
             for (gate, is_skipped) in gates.iter().zip(skips) {
                 let report = gate.apply(round("start-alone", &outcome));
@@ -107,18 +97,17 @@ mod tests {
     }
 
     #[test]
-    fn strict_does_not_pass_an_outage_that_a_lease_has_survived() {
+    fn an_outage_that_a_lease_has_survived_does_not_pass() {
         let sound = round("long-outage", &Outcome::Recovered(Duration::ZERO));
         let mut with_lease = sound.clone();
         with_lease.etcd.as_mut().unwrap().notes.push(Note::LongLeases(Vec::new()));
 
-        let strict = Gate { is_strict: true, ..Gate::default() };
-        assert_eq!(strict.apply(sound).result, RoundResult::Passed);
+        assert_eq!(Gate::default().apply(sound).result, RoundResult::Passed);
         for (gate, result, fails_drill) in [
-            (strict.clone(), RoundResult::Untested, true),
-            (Gate { accepted: vec!["long-outage"], ..strict.clone() }, RoundResult::Untested, false),
-            (Gate { allows_offline: true, ..strict }, RoundResult::Passed, false),
-            (Gate { has_kinds: true, ..Gate::default() }, RoundResult::Passed, false),
+            (Gate::default(), RoundResult::Untested, true),
+            (Gate { has_kinds: true, ..Gate::default() }, RoundResult::Untested, true),
+            (Gate { accepted: vec!["long-outage"], ..Gate::default() }, RoundResult::Untested, false),
+            (Gate { allows_offline: true, ..Gate::default() }, RoundResult::Passed, false),
         ] {
             let report = gate.apply(with_lease.clone());
             assert_eq!((report.result, report.fails_drill()), (result, fails_drill), "{gate:?}");
@@ -127,7 +116,7 @@ mod tests {
 
     #[test]
     fn accept_excuses_only_what_the_service_did_in_a_named_round() {
-        let gate = Gate { accepted: vec!["dead-host", "election"], is_strict: true, ..Gate::default() };
+        let gate = Gate { accepted: vec!["dead-host", "election"], ..Gate::default() };
         let late_damage = |round| Outcome::LateDamage { round, damage: String::new() };
         for (outcome, is_excused) in [
             (Outcome::Exited { when: Moment::AfterHeal(Duration::ZERO), exit: String::new() }, true),

@@ -138,7 +138,7 @@ pub(crate) struct PairReport {
     /// From the start of the failure until the standby led, if it did so before the kill.
     pub(crate) takeover_ms: Option<f64>,
     pub(crate) takeover_after_kill_ms: Option<f64>,
-    /// Whether the checks of the cut-off leader only timed out.
+    /// Whether slow checks of a cut-off or resumed copy may have hidden two leaders.
     #[serde(rename = "step_down_unseen")]
     pub(crate) is_step_down_unseen: bool,
 }
@@ -231,10 +231,6 @@ impl RoundReport {
     /// `None` unless the round had two copies.
     pub(crate) fn pair(&self) -> Option<&PairReport> {
         self.etcd.as_ref()?.pair.as_ref()
-    }
-
-    pub(crate) fn has_passed_without_step_down(&self) -> bool {
-        self.result == RoundResult::Passed && self.pair().is_some_and(|pair| pair.is_step_down_unseen)
     }
 
     /// Whether the round keeps the drill from passing.

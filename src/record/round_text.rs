@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::outcome::nonzero_seconds;
-use super::round::{EtcdRound, PairReport, RoundReport, RoundResult, StuckConnection};
+use super::round::{EtcdRound, PairReport, RoundReport, RoundResult};
 
 /// Shorter pauses are common on a busy machine, and get no remark.
 const NOTABLE_PAUSE_MS: f64 = 500.0;
@@ -15,7 +15,6 @@ impl RoundReport {
     /// The column RESULT.
     pub(crate) fn describe_result(&self) -> String {
         let word = match self.result {
-            RoundResult::Passed if self.hung => "HUNG",
             RoundResult::Passed => "ok",
             RoundResult::Failed => "FAILED",
             RoundResult::Untested => "UNTESTED",
@@ -45,7 +44,7 @@ impl RoundReport {
             RoundResult::Passed if self.failed_over || self.moved_to.is_some() => "failover",
             RoundResult::Passed if self.offline => "offline",
             RoundResult::Passed if self.partly_down => "partly down",
-            RoundResult::Passed if self.down_throughout && !self.hung => "down throughout",
+            RoundResult::Passed if self.down_throughout => "down throughout",
             _ => "",
         }
     }
@@ -82,8 +81,6 @@ impl RoundReport {
     /// What the times do not show, one sentence each.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let is_passed = self.result == RoundResult::Passed;
-        let with_timer = |stuck: &StuckConnection| format!("{stuck} ({})", stuck.describe_timer());
-        let hung = self.stuck.first().map_or("the client".into(), with_timer);
         let source = self.failover_to.or(self.moved_to);
         let has_fault = self.packets.is_some();
         let roles = self.roles.iter().map(|(role, nodes)| format!("{role} = {}", nodes.join(", ")));
@@ -91,8 +88,6 @@ impl RoundReport {
         let line = self.failover_line.as_ref();
         let restart = if self.etcd.is_none() || is_passed { self.exited.as_ref() } else { None };
         let remarks = [
-            (is_passed && self.hung)
-                .then(|| format!("{hung} hung until the heal; --notice-within would fail this round")),
             restart.map(|exited| format!("drill restarted the client, which {exited}")),
             self.partly_down.then(|| format!("errors continued between the successes; this round had {}", self.errors)),
             source.map(|endpoint| format!("under the fault, the client exchanged data with {endpoint}")),

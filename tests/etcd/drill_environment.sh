@@ -53,14 +53,6 @@ test_the_commands_get_the_callers_environment_and_root_does_not() {
 }
 
 # tier: slow
-test_the_strict_variable_reaches_root() {
-  playdead() { as_tester env PLAYDEAD_STRICT=1 "$PLAYDEAD" "$@"; }
-  drill 3 --etcd --down 6s --recover-within 15s --every 1s --kinds all-refused,start-alone --request ./works.sh -- \
-    sh -c 'mkdir "$PLAYDEAD_WORK/initialized" && exec ./agent.py'
-  holds '.rounds[-1] | .result == "untested" and .code == "starts-only-once"'
-}
-
-# tier: slow
 test_drill_says_why_a_service_does_not_start() {
   start_redis
   ends 1 playdead drill --etcd --request true -- redis-cli ping

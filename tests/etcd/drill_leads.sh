@@ -147,6 +147,20 @@ END
   has_left_nothing
 }
 
+# While a copy is cut off, its check gives up as curl does with --max-time.
+# tier: slow
+test_a_check_that_gives_up_on_a_cut_off_leader_is_no_evidence() {
+  cat >start.sh <<'END'
+while sleep 0.2; do
+  if curl -so /dev/null -m 0.5 etcd1:2379/version; then rm -f "$PLAYDEAD_WORK/hangs"; else touch "$PLAYDEAD_WORK/hangs"; fi
+done &
+exec ./agent.py --ttl 4
+END
+  drill 3 --etcd --leads 'if [ -e "$PLAYDEAD_WORK/hangs" ]; then sleep 1; exit 28; fi; ./is-leader.sh' \
+    --kinds leader-cut-off -- sh start.sh
+  holds '.rounds[0] | .code == "step-down-unseen" and .result == "untested" and (.hint | test("without etcd"))'
+}
+
 # tier: slow
 test_a_copy_that_exits_is_restarted_and_one_that_stays_unready_fails() {
   # The standby exits under the cut, and is never ready in its second run.

@@ -73,6 +73,20 @@ END
   grep -q 'start 2 of' drill.log
 }
 
+# The helper uses every member, and the watch only those of $1.
+# tier: slow
+test_a_helper_does_not_stand_in_for_a_service_that_is_the_same_program() {
+  cat >start <<'END'
+etcdctl lock init sleep 1
+ETCDCTL_ENDPOINTS=$1 exec etcdctl watch config >"$PLAYDEAD_WORK/seen"
+END
+  request='until grep -qx $$ "$PLAYDEAD_WORK/seen"; do etcdctl put config $$; sleep 0.3; done'
+  options=(--etcd --down 9s --kinds start-member-down --every 1s --request "$request")
+  drill 3 "${options[@]}" -- sh start etcd3:2379
+  holds '.rounds[1] | .result == "failed" and .members == ["etcd3"]'
+  drill 0 "${options[@]}" -- sh start etcd3:2379,etcd2:2379
+}
+
 # The script also overwrites the value for which the request waits.
 # tier: slow
 test_a_start_script_that_needs_etcd_is_restarted_and_finds_what_setup_has_made() {
@@ -85,12 +99,10 @@ test_a_start_script_that_needs_etcd_is_restarted_and_finds_what_setup_has_made()
 }
 
 # tier: slow
-test_a_service_that_starts_only_once_skips_the_start_rounds_unless_there_are_no_others() {
-  once=(sh -c 'mkdir "$PLAYDEAD_WORK/initialized" && exec ./agent.py')
-  ends 0 playdead drill --etcd --down 6s --kinds start-member-down,start-alone,all-refused "${agent[@]}" -- "${once[@]}"
-  says 'skipped: ' 'initialized' 'drill: passed; the service cannot be started twice'
-  drill 3 --etcd --down 6s --kinds start-alone "${agent[@]}" -- "${once[@]}"
-  holds '.rounds[1] | .result == "untested" and .code == "starts-only-once"'
+test_a_service_that_starts_only_once_passes_with_the_start_rounds_accepted() {
+  ends 0 playdead drill --etcd --down 6s --kinds start-member-down,start-alone,all-refused "${agent[@]}" \
+    --accept start-member-down,start-alone -- sh -c 'mkdir "$PLAYDEAD_WORK/initialized" && exec ./agent.py'
+  says 'UNTESTED (accepted): ' 'initialized' 'drill: passed; 2 known failures accepted; the service cannot be started twice'
 }
 
 # tier: slow

@@ -190,7 +190,7 @@ test_an_image_runs_beside_the_users_cluster() {
 # tier: extra
 test_the_image_passes_every_round() {
   import_agent docker
-  drill 0 --etcd --strict --etcd-tls --etcd-auth --jobs 3 --every 500ms --request ./works.sh -- \
+  drill 0 --etcd --etcd-tls --etcd-auth --jobs 3 --every 500ms --request ./works.sh -- \
     docker run --rm -e ETCD_ENDPOINTS localhost/agent
   holds '[.rounds[1:][] | select(.result == "passed") | .kind] | unique | length == 15'
   is_clean docker

@@ -66,30 +66,20 @@ def test_a_cell_passes_only_if_every_run_does(cell, text, doubt):
 
 
 @pytest.mark.parametrize(
-    ("result", "code", "is_unseen", "expected"),
+    ("result", "code", "expected"),
     [
-        ("passed", "ok", False, Run("ok", 2)),
-        ("passed", "ok", True, UNSEEN),
-        ("failed", "two-leaders", True, Run("two-leaders", 2)),
-        ("untested", "not-affected", False, Run("not-affected", 2)),
-        ("untested", "paused", False, None),
+        ("passed", "ok", Run("ok", 2)),
+        ("untested", "step-down-unseen", Run("step-down-unseen", 2)),
+        ("failed", "two-leaders", Run("two-leaders", 2)),
+        ("untested", "not-affected", Run("not-affected", 2)),
+        ("untested", "paused", None),
     ],
 )
-def test_a_drill_is_a_run_unless_the_machine_spoilt_it(tmp_path, result, code, is_unseen, expected):
-    event = {"event": "round", "result": result, "code": code, "step_down_unseen": is_unseen, "both_led_ms": 2000}
-    (tmp_path / "events.jsonl").write_text(json.dumps(event))
+def test_the_last_turn_is_the_run_unless_the_machine_spoilt_it(tmp_path, result, code, expected):
+    first = {"event": "round", "result": "passed", "code": "ok", "both_led_ms": 0}
+    last = {"event": "round", "result": result, "code": code, "both_led_ms": 2000}
+    (tmp_path / "events.jsonl").write_text(f"{json.dumps(first)}\n{json.dumps(last)}")
     assert measure.read_verdict(tmp_path) == expected
-
-
-@pytest.mark.parametrize(
-    ("result", "code", "is_first_unseen", "expected"),
-    [("failed", "two-leaders", False, "two-leaders"), ("passed", "ok", True, "step-down-unseen")],
-)
-def test_a_drill_is_as_bad_as_its_worst_turn(tmp_path, result, code, is_first_unseen, expected):
-    first = {"event": "round", "result": "passed", "code": "ok", "step_down_unseen": is_first_unseen, "both_led_ms": 0}
-    second = first | {"result": result, "code": code, "step_down_unseen": False}
-    (tmp_path / "events.jsonl").write_text(f"{json.dumps(first)}\n{json.dumps(second)}")
-    assert measure.read_verdict(tmp_path) == Run(expected)
 
 
 def test_segments_are_summed_per_member():

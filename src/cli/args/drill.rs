@@ -97,8 +97,8 @@ pub(crate) struct DrillArgs {
     /// Known failures: rounds that run, but may fail.
     ///
     /// Takes the same names as --kinds, and can be repeated. If the client or its request makes such a round FAILED or
-    /// UNTESTED, the row says "(accepted)" and the exit code is unaffected, even with --strict. This also excuses a new
-    /// bug in that round. The report's last line names the accepted rounds that now pass.
+    /// UNTESTED, the row says "(accepted)" and the exit code is unaffected. This also excuses a new bug in that round.
+    /// The report's last line names the accepted rounds that now pass.
     ///
     /// A problem with the test itself still fails the drill, such as an unhealthy cluster, a fault that missed, or a
     /// later round that could not run.
@@ -107,26 +107,28 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "ROUND", value_delimiter = ',')]
     #[arg(hide_possible_values = true)]
     accept: Vec<String>,
-    /// How long each fault lasts [default: 10s].
+    /// How long each fault lasts [default: 20s].
     ///
     /// drill extends a fault if it needs more time to check --notice-within, --max-gap or --stuck-within. power-cycle
     /// adds up to 1s in which the host is dead.
     ///
-    /// With --strict or --etcd, the default is the limit plus 5s, and a value below 15s lowers the default limit.
+    /// The default is the longer of --notice-within and --max-gap plus 5s, and at least 10s without --etcd. A value
+    /// below 15s lowers the default limit.
+    ///
     /// With --etcd, the fault lasts this long even if the round has already failed.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) down: Option<Duration>,
     /// The global `--strict`, or its variable.
     #[arg(skip)]
     pub(crate) strict: bool,
-    /// Fail a round if the client's first error takes longer than this.
+    /// Longest allowed hang, e.g. until the first error [default: 15s].
     ///
     /// A long-running client that sends requests must report a success or an error this often for as long as the fault
     /// lasts. The reader of a stream, such as a watch, may stay silent once it has reported an error or closed its
     /// connection. No run or request may stay stuck for longer, nor a connection from before the fault; see also
     /// --stuck-within.
     ///
-    /// The limit must not exceed --down. Without it, a round that hangs until the heal shows HUNG, but passes.
+    /// The limit must not exceed --down, so a client that hangs until the heal always fails.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) notice_within: Option<Duration>,
     /// Fail a round if recovery after the heal takes longer than this.
@@ -136,9 +138,9 @@ pub(crate) struct DrillArgs {
     pub(crate) recover_within: Option<Duration>,
     /// Require a failover: longest allowed time between two successes.
     ///
-    /// A round fails if its LONGEST GAP exceeds the limit, or if the client has no success under the fault. The client
-    /// must also receive data from another server this often, or the round is UNTESTED. Add --allow-offline for a
-    /// service that must keep answering without any server.
+    /// A round fails if its LONGEST GAP exceeds the limit, if the client has no success under the fault, or if errors
+    /// keep returning between its successes. The client must also receive data from another server this often, or the
+    /// round is UNTESTED. Add --allow-offline for a service that must keep answering without any server.
     ///
     /// The limit must not exceed --down. Without it, a client that only reports errors until the heal passes as
     /// "ok, down throughout".
@@ -268,7 +270,8 @@ pub(crate) struct DrillArgs {
     ///
     /// Otherwise, successes under a fault need data from another server, or the round is UNTESTED.
     ///
-    /// With --etcd, this also accepts missing watches, watches that get no events, and missing keys with a lease.
+    /// With --etcd, this also accepts missing watches, watches that get no events, missed changes, missing keys with a
+    /// lease, and a lease that outlasts long-outage.
     #[arg(long, help_heading = CLIENT, hide_short_help = true)]
     pub(crate) allow_offline: bool,
     /// Override the detected client type.

@@ -30,6 +30,9 @@ pub(crate) struct DrillLeadsArgs {
     /// a second, or three runs of a slow check. If it reads a marker file, remove that file in the first line of the
     /// start script, because it outlives a kill.
     ///
+    /// The check must also answer while its copy is cut off from etcd. If it becomes slow or times out there, the copy
+    /// may still be working, and the round is UNTESTED.
+    ///
     /// Do not ask etcd who leads. etcd never names two leaders, so every service would pass. drill exits with 1 if the
     /// check connects to etcd, but cannot detect that inside a container. It also cannot detect a check that reads the
     /// leader's name from a shared file or database.

@@ -23,15 +23,10 @@ pub(super) const PROBE: &str = "Fail unless PEER is alive, or every fault is ver
 
 With PEER, --expect defaults to alive. Without PEER, exits with 3 if a fault cannot be verified.";
 
-pub(super) const DRILL: &str = "Also fail a hang of more than 15s, and errors that keep returning
+pub(super) const DRILL: &str = "Also fail a client that is partly down
 
-Sets --notice-within to 15s, or to --down if that is shorter. It does not require a failover; use --max-gap for that. \
-PLAYDEAD_STRICT=1 has the same effect.
-
-With --etcd, the limits always apply. --strict then makes a round UNTESTED (exit code 3) instead of skipped if the \
-service may have missed changes or cannot be started twice. long-outage is also UNTESTED if the service keeps a lease \
-with a TTL above 60s. --allow-offline excuses missed changes and such a lease. With --leads, a round is \
-UNTESTED if the check of a cut-off leader only times out.";
+Fails a round in which errors keep returning between the successes. --max-gap does that too, and also requires a \
+failover. It changes nothing with --etcd. PLAYDEAD_STRICT=1 has the same effect.";
 
 /// For `mut_args`. The first line of `text` is the summary. A subcommand has the global option at that time only
 /// because clap defers building it.

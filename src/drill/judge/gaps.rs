@@ -83,6 +83,21 @@ impl Evidence<'_> {
         Some(format!("{what} (--max-gap {limit:?})"))
     }
 
+    /// The reason why a partly down client fails the round. It has not failed over, which `--max-gap` requires.
+    pub(super) fn returning_errors(&self) -> Option<String> {
+        let option = match self.limits.gap {
+            Some(limit) => format!("--max-gap {limit:?}"),
+            None if self.limits.is_strict => "--strict".into(),
+            None => return None,
+        };
+        self.do_errors_keep_returning().then(|| format!("errors kept returning between the successes ({option})"))
+    }
+
+    /// Whether to extend the fault, because the errors that fail the round may have been the last ones.
+    pub(super) fn are_errors_undecided(&self) -> bool {
+        self.returning_errors().is_some() && self.errors_during_fault().last() <= Some(&self.fault.planned_end)
+    }
+
     /// Whether to extend the fault, because the heal would cut short a gap that may still exceed the limit.
     pub(super) fn is_gap_undecided(&self) -> bool {
         let Some(limit) = self.limits.gap else { return false };

@@ -57,22 +57,15 @@ impl Evidence<'_> {
             self.stall_hint(stall)
         } else if has_excessive_gap {
             self.gap_hint(measured)
-        } else if self.limits.is_strict && self.do_errors_keep_returning() {
+        } else if self.returning_errors().is_some() {
             "the client keeps sending some requests to the failed peer; retry them on another server"
         } else {
             "the client exited instead of reconnecting; check that it handles connection errors"
         }
     }
 
-    /// Points out what the limits have allowed. `stall` is the first one that only the heal has ended.
-    pub(super) fn passed_hint(&self, measured: &Measured, stall: Option<&Stall>) -> Option<&'static str> {
-        if measured.hangs() {
-            return Some(self.hang_hint(stall));
-        }
-        if let Some(stall) = stall {
-            let is_blocked = is_of_client(stall) && self.has_stuck_reconnect();
-            return Some(if is_blocked { BLOCKING_RECONNECT } else { self.stall_hint(stall) });
-        }
+    /// Points out what the round may not have tested.
+    pub(super) fn passed_hint(&self) -> Option<&'static str> {
         if matches!(self.fault.kind, DrillKind::HungProcess | DrillKind::DeadHost) && self.has_tested_only_connecting()
         {
             return Some(
@@ -128,7 +121,7 @@ impl Evidence<'_> {
     }
 
     fn stuck_reconnects(&self) -> impl Iterator<Item = &Connection> {
-        let limit = self.limits.notice.unwrap_or(self.fault.down / 2);
+        let limit = self.limits.notice;
         self.sockets.connections.iter().filter(move |connection| {
             connection.first_seen > self.fault.injected && first_data(connection) > connection.first_seen + limit
         })

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::activity::{Activity, Connection, TimedExchange};
 use super::usage::{has_unrequested_messages, is_stream};
+use crate::id::ProcessId;
 use crate::inject::Flow;
 use crate::linux::netlink::sockets::{Ends, TcpState};
 
@@ -20,7 +21,20 @@ const LASTING: Duration = Duration::from_secs(1);
 /// The few renewals of a slow lease can look like a stream by chance, so only frequent events show a watch.
 const MAX_EVENT_INTERVAL: Duration = Duration::from_millis(1500);
 
+/// Who has contacted a member since the start of the service. The best evidence comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::drill) enum ContactedBy {
+    Service,
+    /// A process that may be the service, or a helper in its start script.
+    Unknown,
+    HelperOrNone,
+}
+
 impl Connection {
+    fn pid(&self) -> Option<ProcessId> {
+        self.last.process.as_ref().map(|(pid, _)| *pid)
+    }
+
     fn program(&self) -> Option<&str> {
         self.last.process.as_ref().map(|(_, name)| name.as_str())
     }
@@ -65,20 +79,37 @@ impl Activity {
         Some(first.before)
     }
 
-    /// Whether the service itself has contacted one of these endpoints, as opposed to a helper in its start script. A
-    /// helper is a program that has no connection once the service works.
-    pub(in crate::drill) fn has_own_contact(&self, endpoints: &BTreeSet<SocketAddr>, working_since: Duration) -> bool {
+    /// Tells the service from a helper in its start script, which is a process that has no connection once the service
+    /// works. Both may be the same program, such as etcdctl.
+    pub(in crate::drill) fn contacted_by(
+        &self,
+        endpoints: &BTreeSet<SocketAddr>,
+        working_since: Duration,
+    ) -> ContactedBy {
         let mut contacts =
             self.exchanges(Flow::Sent).filter(|timed| endpoints.contains(&timed.exchange.contact.endpoint));
-        let Some(last_contact) = contacts.next_back() else { return false };
+        let Some(last_contact) = contacts.next_back() else { return ContactedBy::HelperOrNone };
 
-        let current = self.connections.iter().filter(|connection| connection.last_seen >= working_since);
-        let programs: BTreeSet<_> = current.map(Connection::program).collect();
-        let mut attempts = self.connections.iter().filter(|connection| endpoints.contains(&connection.last.tcp.remote));
+        let current: Vec<_> = self.connections.iter().filter(|one| one.last_seen >= working_since).collect();
+        let attempts: Vec<_> = self.connections.iter().filter(|one| endpoints.contains(&one.last.tcp.remote)).collect();
+        let is_by_service = |attempt: &&Connection| current.iter().any(|one| one.pid() == attempt.pid());
+        if last_contact.after >= working_since || attempts.iter().any(is_by_service) {
+            return ContactedBy::Service;
+        }
+
+        // A script may run the service's program for one member after another, until one of them answers.
+        let is_by_earlier_run = |attempt: &&Connection| {
+            current.iter().any(|one| one.program() == attempt.program()) && !self.has_connected(attempt.pid())
+        };
         // The samples can miss every connection of a service that only polls.
-        last_contact.after >= working_since
-            || programs.is_empty()
-            || attempts.any(|connection| programs.contains(&connection.program()))
+        if current.is_empty() || attempts.iter().any(is_by_earlier_run) {
+            return ContactedBy::Unknown;
+        }
+        ContactedBy::HelperOrNone
+    }
+
+    fn has_connected(&self, pid: Option<ProcessId>) -> bool {
+        self.connections.iter().any(|one| one.pid() == pid && one.last.tcp.state != TcpState::SynSent)
     }
 
     pub(in crate::drill) fn connected_peers(&self) -> BTreeSet<SocketAddr> {

@@ -33,6 +33,7 @@ pub(super) use self::activity::Activity;
 pub(super) use self::bounds::unobserved;
 use self::doubt::Doubt;
 use self::measured::Measured;
+pub(super) use self::members::ContactedBy;
 pub(super) use self::missed::RELIABLY_INTERRUPTIBLE;
 pub(super) use self::pauses::Assume;
 use self::stalls::{Stall, Stalled};
@@ -183,21 +184,23 @@ impl Evidence<'_> {
         if end < planned_end || self.trace.pauses.unpaused(active, end) < self.fault.least_observation() {
             return false;
         }
+        if self.are_errors_undecided() {
+            return false;
+        }
         let may_still_react = self.is_within_notice_limit() && Measured::new(self).hangs();
         !kind.is_healed() || !(may_still_react || self.is_stall_undecided() || self.is_gap_undecided())
     }
 
     /// Whether the client has had less time under the fault than it may take. After `--down`, only a pause causes that.
     fn is_within_notice_limit(&self) -> bool {
-        self.limits.notice.is_some_and(|limit| self.since_injection(self.fault.ended()) < limit)
+        self.since_injection(self.fault.ended()) < self.limits.notice
     }
 
     /// Whether to extend the fault, because a stall is still within its limit.
     fn is_stall_undecided(&self) -> bool {
         let stalls = self.stalls_during_fault();
-        let limits = self.limits_during_fault();
-        limits.overdue(&stalls).is_empty()
-            && stalls.iter().any(|stall| stall.is_open && limits.of(stall).is_some() && self.must_decide(stall))
+        self.limits_during_fault().overdue(&stalls).is_empty()
+            && stalls.iter().any(|stall| stall.is_open && self.must_decide(stall))
     }
 
     /// Extending the fault for every stall would never end. It is extended for the connections from before it, all

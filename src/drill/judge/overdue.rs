@@ -9,31 +9,27 @@ use super::{Evidence, MARGIN, ms};
 use crate::linux::netlink::sockets::TcpTimer;
 use crate::record::StuckConnection;
 
-/// `None` means no limit.
 #[derive(Clone, Copy)]
 pub(super) struct StallLimits {
-    connections: Option<Duration>,
-    others: Option<Duration>,
+    connections: Duration,
+    others: Duration,
 }
 
 impl StallLimits {
-    pub(super) fn of(self, stall: &Stall) -> Option<Duration> {
+    pub(super) fn of(self, stall: &Stall) -> Duration {
         match stall.subject {
             Stalled::Connection(_) => self.connections,
             Stalled::Operation | Stalled::Output => self.others,
-            Stalled::Unobserved => self.connections.into_iter().chain(self.others).min(),
+            Stalled::Unobserved => self.connections.min(self.others),
         }
     }
 
     fn is_exceeded_by(self, stall: &Stall) -> bool {
-        self.of(stall).is_some_and(|limit| stall.length() > limit)
+        stall.length() > self.of(stall)
     }
 
     pub(super) fn reduced_by(self, time: Duration) -> Self {
-        Self {
-            connections: self.connections.map(|limit| limit.saturating_sub(time)),
-            others: self.others.map(|limit| limit.saturating_sub(time)),
-        }
+        Self { connections: self.connections.saturating_sub(time), others: self.others.saturating_sub(time) }
     }
 
     /// Empty unless a stall exceeds its limit. Then it also includes the open stalls of connections that nearly do, so
@@ -56,23 +52,14 @@ impl StallLimits {
     }
 }
 
-impl<'a> Evidence<'a> {
+impl Evidence<'_> {
     pub(super) fn limits_during_fault(&self) -> StallLimits {
-        StallLimits { connections: self.limits.stuck.or(self.limits.notice), others: self.limits.notice }
+        StallLimits { connections: self.limits.stuck.unwrap_or(self.limits.notice), others: self.limits.notice }
     }
 
     pub(super) fn limits_after_fault(&self) -> StallLimits {
-        let recovery = Some(self.limits.for_recovery());
-        StallLimits { connections: self.limits.stuck.or(recovery), others: recovery }
-    }
-
-    /// The stalls without a limit that lasted for more than half of the fault, and that only the heal has ended.
-    pub(super) fn lasting_until_heal(&self, during: &[Stall<'a>]) -> Vec<Stall<'a>> {
-        let limits = self.limits_during_fault();
-        let half = self.fault.healed.map(|healed| self.trace.pauses.unpaused(self.fault.injected, healed) / 2);
-        let mut lasting = StallLimits { connections: half, others: half }.overdue(during);
-        lasting.retain(|stall| stall.is_open && limits.of(stall).is_none());
-        lasting
+        let recovery = self.limits.for_recovery();
+        StallLimits { connections: self.limits.stuck.unwrap_or(recovery), others: recovery }
     }
 }
 

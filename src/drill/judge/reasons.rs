@@ -71,7 +71,7 @@ impl Evidence<'_> {
     }
 
     pub(super) fn late_notice(&self, measured: &Measured, stall: Option<String>) -> Option<String> {
-        let limit = self.limits.notice?;
+        let limit = self.limits.notice;
         let late = |what, time: Duration| (time > limit).then(|| format!("{what} {:.2} s", time.as_secs_f64()));
         let reported = match (measured.first_error, measured.closed) {
             (_, Some(closed)) if closed <= limit => None,

@@ -139,7 +139,7 @@ impl Evidence<'_> {
 
     /// Whether the client is set up to learn of a dead host from TCP, which reports nothing while a process only hangs.
     pub(in crate::drill) fn relies_on_tcp_to_notice(&self) -> bool {
-        let limit = self.limits.notice.unwrap_or(self.fault.down);
+        let limit = self.limits.notice;
         let mut used = self.sockets.connections_used_since(self.fault.working_since).peekable();
         self.only_sends()
             || (used.peek().is_some()

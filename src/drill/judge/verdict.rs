@@ -18,27 +18,19 @@ pub(super) struct Findings<'a> {
     during: Vec<Stall<'a>>,
     /// Those that exceeded their limit after it.
     after: Vec<Stall<'a>>,
-    /// Those that had no limit, and that only the heal has ended.
-    until_heal: Vec<Stall<'a>>,
 }
 
 impl<'a> Findings<'a> {
     fn of(evidence: &Evidence<'a>) -> Self {
-        let during = evidence.stalls_during_fault();
         let limits_after = evidence.limits_after_fault().reduced_by(evidence.hidden_recovery_time());
         Self {
-            during: evidence.limits_during_fault().overdue(&during),
+            during: evidence.limits_during_fault().overdue(&evidence.stalls_during_fault()),
             after: limits_after.overdue(&evidence.stalls_after_fault()),
-            until_heal: evidence.lasting_until_heal(&during),
         }
     }
 
-    fn has_hang(&self) -> bool {
-        !self.during.is_empty() || !self.until_heal.is_empty()
-    }
-
-    fn first(&self) -> Option<&Stall<'a>> {
-        self.during.first().or(self.until_heal.first()).or(self.after.first())
+    fn is_empty(&self) -> bool {
+        self.during.is_empty() && self.after.is_empty()
     }
 }
 
@@ -62,11 +54,10 @@ impl<'a> Evidence<'a> {
             return RoundReport { result: RoundResult::Untested, is_due_to_client, reasons: untested, hint, ..report };
         }
 
-        let is_unaffected =
-            measured.works_without_error() && findings.first().is_none() && self.fault.kind != DrillKind::Slow;
+        let is_unaffected = measured.works_without_error() && findings.is_empty() && self.fault.kind != DrillKind::Slow;
         let source = if is_unaffected { self.source_during_fault() } else { None };
         let hint = if failures.is_empty() {
-            self.passed_hint(&measured, findings.first())
+            self.passed_hint()
         } else {
             Some(self.failed_hint(&measured, &findings.during, &findings.after))
         };
@@ -77,7 +68,7 @@ impl<'a> Evidence<'a> {
             hint: hint.map(str::to_owned),
             down_throughout: self.is_down_throughout(),
             partly_down: self.is_partly_down(),
-            hung: measured.hangs() || findings.has_hang(),
+            hung: measured.hangs() || !findings.during.is_empty(),
             failed_over: source.is_some(),
             failover_to: source.map(|exchange| exchange.contact.endpoint),
             offline: is_unaffected && source.is_none(),
@@ -108,9 +99,7 @@ impl<'a> Evidence<'a> {
         }
         failures.extend(self.stuck_too_long(&overdue));
         failures.extend(self.excessive_gap());
-        if self.limits.is_strict && self.do_errors_keep_returning() {
-            failures.push("errors kept returning between the successes (--strict)".into());
-        }
+        failures.extend(self.returning_errors());
 
         let exit_counts = self.exit().is_some_and(|exit| was_healed_in_time || self.overrun(exit.at).is_zero());
         if exit_counts && !self.limits.allows_restart {
@@ -125,7 +114,7 @@ impl<'a> Evidence<'a> {
         let (successes, errors) = trace.counts();
         let missing_evidence = self.missing_evidence();
         let recovery_streak = measured.recovery.and_then(|_| self.recovery_streak());
-        let mut stuck = stuck_connections(&[&findings.after[..], &findings.during, &findings.until_heal].concat());
+        let mut stuck = stuck_connections(&[&findings.after[..], &findings.during].concat());
         stuck.truncate(MAX_STUCK);
         RoundReport {
             kind: fault.kind.name(),

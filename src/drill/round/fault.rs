@@ -5,8 +5,7 @@
 //!
 //! TCP cannot detect a hung process. So for a client that relies on TCP, the hang ends once its request is
 //! acknowledged, and the host is dead for the rest of `--down`. Such a client either gets no replies, or has a
-//! keepalive timer below `--notice-within` (or else `--down`) on all connections in use. `TCP_USER_TIMEOUT` alone does
-//! not qualify.
+//! keepalive timer below `--notice-within` on all connections in use. `TCP_USER_TIMEOUT` alone does not qualify.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -260,7 +259,7 @@ impl Execution<'_> {
         let limits = self.drill.limits;
         let start = fault.recovery_start();
         let marks = [
-            (limits.notice.map(|limit| fault.injected + limit), "notice limit"),
+            (Some(fault.injected + limits.notice), "notice limit"),
             (limits.recover.map(|limit| start + limit), "recovery limit"),
             (report.recovery_ms.map(|ms| start + Duration::from_secs_f64(ms / 1e3)), "recovered"),
         ];

@@ -45,7 +45,8 @@ pub(crate) enum Judge {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Limits {
-    pub(crate) notice: Option<Duration>,
+    /// The limit for a hang under the fault.
+    pub(crate) notice: Duration,
     pub(crate) recover: Option<Duration>,
     /// The limit for the time between two successes.
     pub(crate) gap: Option<Duration>,
@@ -57,7 +58,7 @@ pub(crate) struct Limits {
     pub(crate) allows_restart: bool,
     /// Whether the client may succeed under a fault without another server.
     pub(crate) allows_offline: bool,
-    /// Whether errors that keep returning between successes fail a round.
+    /// Whether errors that keep returning between successes fail a round even without `gap`.
     pub(crate) is_strict: bool,
 }
 
@@ -200,7 +201,7 @@ impl Drill {
     /// Validates the options without resolving any names.
     pub(crate) fn check(&self, cluster: &Cluster) -> Result<(), String> {
         // With `--etcd`, each of these is the default of the other, so the user may have given either.
-        let mut too_long = vec![("--max-gap", self.limits.gap), ("--notice-within", self.limits.notice)];
+        let mut too_long = vec![("--max-gap", self.limits.gap), ("--notice-within", Some(self.limits.notice))];
         too_long.retain(|(_, limit)| *limit > Some(self.down));
         if !too_long.is_empty() {
             let options = joined(too_long.iter().map(|(option, _)| option), " and ");

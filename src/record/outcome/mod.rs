@@ -227,8 +227,6 @@ pub(crate) enum Note {
     },
     HiddenV2Keys,
     TokenRejected,
-    /// The checks of this cut-off leader have only timed out.
-    StepDownUnseen(String),
     /// This copy has exited, and drill has killed the rest of it.
     LeftProcesses(String),
     /// For how long the frozen leader still said yes after it had resumed.
@@ -259,7 +257,7 @@ impl Outcome {
     /// See [`RoundReport::is_due_to_client`](super::RoundReport::is_due_to_client).
     pub(super) fn is_due_to_client(&self) -> bool {
         if let Self::Pair(outcome) = self {
-            return self.result() == Failed || *outcome == PairOutcome::StepDownUnseen;
+            return self.result() == Failed || matches!(outcome, PairOutcome::StepDownUnseen { .. });
         }
         matches!(
             self,

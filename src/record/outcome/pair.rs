@@ -42,8 +42,11 @@ pub(crate) enum PairOutcome {
     },
     /// The leadership changed just before the fault, or the round could not find one leader for its next step.
     Unsteady,
-    /// The round has passed without an answer from the cut-off leader. Only the gate gives this outcome.
-    StepDownUnseen,
+    /// For this long, the checks of a cut-off or resumed copy were slow, which may have hidden two leaders.
+    StepDownUnseen {
+        copy: String,
+        length: Duration,
+    },
 }
 
 /// What a copy did not meet. It selects the wording.
@@ -97,7 +100,7 @@ impl PairOutcome {
             Self::NeedlessTakeover { .. } => (Failed, "needless-takeover"),
             Self::NotAffected { .. } => (Untested, "not-affected"),
             Self::Unsteady => (Untested, "unsteady"),
-            Self::StepDownUnseen => (Untested, "step-down-unseen"),
+            Self::StepDownUnseen { .. } => (Untested, "step-down-unseen"),
         }
     }
 
@@ -131,8 +134,15 @@ impl PairOutcome {
             Self::NotAffected { copy, missed: Missed::Cut } => summary("the failure did not affect the service")
                 .reason(format!("{copy} did not use etcd during the failure"))
                 .hint("if the service never uses etcd in that role, use --kinds to leave out this round"),
-            Self::StepDownUnseen => summary("the cut-off leader did not answer")
-                .reason("--strict requires evidence that the cut-off leader has stopped leading"),
+            Self::StepDownUnseen { copy, length } => summary(format!("{copy} did not answer"))
+                .reason(format!(
+                    "--leads was slow or timed out on {copy} for {}, so both copies may have led",
+                    seconds(*length)
+                ))
+                .hint(
+                    "use a check that answers without etcd: test the leader's work itself, such as the age of a file \
+                     that it keeps writing, or a status URL that only reads a flag; a timeout in the check does not help",
+                ),
             Self::Unsteady => summary("no steady leader")
                 .reason("the leader changed just before drill's next step, such as the fault or the kill")
                 .hint("run this round again with --kinds"),

@@ -109,11 +109,11 @@ impl Outcome {
                 .hint(
                     "use a --request that writes a watched key and waits, with no timeout of its own, until the \
                      service shows the new value; if the service only holds a lock, use one that writes nothing and \
-                     fails without the lock",
+                     fails without the lock; --accept excuses this round",
                 ),
             Self::LongLease => summary("a lease did not end")
                 .reason("the service recovered, but did not have to register again")
-                .hint("give the service a TTL of at most 60s in this test, or use a --down above the TTL"),
+                .hint("give the service a TTL of at most 60s in this test, or use a --down above the TTL; --accept long-outage excuses this round"),
             Self::MissedFirstWrite => summary("may have missed changes")
                 .reason("the service did not show a value that the request wrote while it started")
                 .hint("retry the first read until it succeeds; if the start script writes that key, move it to --setup"),
@@ -157,7 +157,7 @@ impl Outcome {
                 .hint("restart the service, and select the remaining rounds with --kinds"),
             Self::StartsOnlyOnce(error) => summary("the service cannot be started twice")
                 .reason(format!("a second start without a fault did not work: {error}"))
-                .hint(RUN_TWICE),
+                .hint(format!("{RUN_TWICE}, or name the start rounds in --accept")),
             Self::NotStopped(error) => summary("drill could not stop the service")
                 .reason(error.clone())
                 .hint("start the service directly, and not through sudo or a service manager"),
@@ -215,11 +215,6 @@ impl fmt::Display for Note {
                 f,
                 "{copy} exited and left processes running, which drill killed; if your supervisor does not kill them, \
                  run that supervisor in the start script"
-            ),
-            Self::StepDownUnseen(copy) => write!(
-                f,
-                "--leads only timed out while {copy} was cut off, so {copy} may have kept working beside the new \
-                 leader; to test that, check the work itself, or a flag that the copy reads without etcd"
             ),
             Self::TokenRejected => f.write_str("etcd rejected the service's token; log in again after that error"),
             Self::HiddenV2Keys => {

@@ -121,13 +121,13 @@ test_a_client_that_gets_no_replies_recovers_by_sending() {
   each_fault '.errors > 0 and .evidence == "sockets"'
 }
 
-test_a_hang_without_a_limit_passes_but_does_not_read_ok() {
-  playdead drill 10.0.0.1:7000 --down 2s --settle 300ms --kinds hung-process --out record -- \
-    client 10.0.0.1 >table
-  grep -Eq '^hung-process +none +([0-9.]+ s +){2}HUNG ' table
-  grep -Eq '^recovery was judged on as few as [0-9]+ successes in a row$' table
-  grep -q '^drill: the client hung in 1 of 1 rounds; add --notice-within.*; hung-process passed only' table
-  jq -se 'map(select(.event == "round"))[1] | .result == "passed" and .hung' record/events.jsonl
+test_a_hang_until_the_heal_fails_without_any_option() {
+  ends 3 playdead drill 10.0.0.1:7000 --down 2s --settle 300ms --kinds dead-process,hung-process --out record -- \
+    client 10.0.0.1
+  grep -Eq '^dead-process +([0-9.]+ s +){3}ok, down throughout ' <<<"$said"
+  grep -Eq '^hung-process +none +([0-9.]+ s +){2}FAILED ' <<<"$said"
+  grep -Eq '^recovery was judged on as few as [0-9]+ successes in a row$' <<<"$said"
+  jq -se 'map(select(.event == "round"))[2] | .result == "failed" and .hung' record/events.jsonl
 }
 
 # tier: slow

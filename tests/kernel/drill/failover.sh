@@ -43,17 +43,21 @@ test_a_service_may_answer_without_its_optional_cache() {
 
 # tier: slow
 test_a_client_that_keeps_trying_the_dead_server_is_partly_down() {
-  playdead drill 10.0.0.1:7000 --down 4s --max-gap 3s --settle 300ms --kinds dead-process -- \
-    stand-in round_robin 10.0.0.1,10.0.0.2 >table
+  round_robin=(--down 4s --kinds dead-process -- stand-in round_robin '10.0.0.1,10.0.0.2')
+  playdead drill 10.0.0.1:7000 --settle 300ms "${round_robin[@]}" >table
   grep -Eq '^dead-process +([0-9.]+ s +){3}ok, partly down ' table
-  grep -q '^drill: passed, but errors continued.*--strict; dead-process passed only because no limit was set' table
-  drill 3 --down 4s --strict --kinds dead-process -- stand-in round_robin 10.0.0.1,10.0.0.2
-  each_fault '.result == "failed" and (.reasons[0] | test("errors kept returning"))'
+  grep -q '^drill: passed, but partly down in dead-process; add --max-gap' table
+  drill 3 --max-gap 3s "${round_robin[@]}"
+  each_fault '.reasons == ["errors kept returning between the successes (--max-gap 3s)"]'
+  PLAYDEAD_STRICT=1 drill 3 "${round_robin[@]}"
+  each_fault '.reasons == ["errors kept returning between the successes (--strict)"]'
 }
 
 # tier: slow
-test_strict_fails_a_hang_and_demands_no_failover() {
-  drill 3 --down 3s --strict --kinds dead-process,hung-process -- client 10.0.0.1
-  holds '.rounds[1] | .result == "passed" and .down_throughout'
-  holds '.rounds[2] | .result == "failed" and .hung'
+test_the_default_limit_fails_a_hang_but_not_a_timeout_of_ten_seconds() {
+  options=(--scope command --kinds hung-process)
+  "$PLAYDEAD" drill 10.0.0.1:7000 --settle 300ms "${options[@]}" -- client 10.0.0.1 --timeout 10 >patient &
+  drill 3 "${options[@]}" -- client 10.0.0.1
+  each_fault '.hung and (.reasons[0] | test("--notice-within 15s"))'
+  wait $! || fail "$(cat patient)"
 }

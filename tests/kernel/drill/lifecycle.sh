@@ -14,8 +14,8 @@ test_bad_input_gets_one_line_before_the_client_starts() {
 2|10.0.0.1:7000 --kinds lossy|invalid value
 2|10.0.0.1:7000 --ok (|unclosed group
 2|10.0.0.1:7000 --error=|the pattern is empty
-2|10.0.0.1:7000 --notice-within 11s|must not exceed --down
-2|10.0.0.1:7000 --max-gap 11s|--max-gap must not exceed --down
+2|10.0.0.1:7000 --notice-within 11s --down 10s|must not exceed --down
+2|10.0.0.1:7000 --max-gap 11s --down 10s|--max-gap must not exceed --down
 2|10.0.0.1:7000 --stuck-within 0s|too short
 2|10.0.0.1:7000 --down 0s|too short
 2|10.0.0.1:7000 --delay 1s|add slow to --kinds
@@ -25,7 +25,7 @@ test_bad_input_gets_one_line_before_the_client_starts() {
 2|10.0.0.1:7000 --jobs 2 --netns n3|add --inside
 2|10.0.0.1:7000 --jobs 2 --request true|cannot be used with --request
 2|10.0.0.1:7000 --request localhost:8000|must start with http://
-2|10.0.0.1:7000 --request true --every 10s|shorter than --down
+2|10.0.0.1:7000 --request true --every 20s|shorter than --down
 2|10.0.0.1:7000 --request true --judge lines|cannot be used with
 2|10.0.0.1:7000 --every 1s|--request
 2|10.0.0.1:7000 --user no-such-user|unknown user
@@ -35,7 +35,7 @@ END
   ends 2 playdead drill 10.0.0.1:7000
   ends 2 playdead drill 10.0.0.1:7000 -- ''
   ends 0 playdead drill 10.0.0.1 --kinds power-cycle,dead-host,power-cycle --dry-run -- touch ran
-  says '2       power-cycle 10.0.0.1 for 10.00 s' rebooted '3       dead-host' 'table inet'
+  says '2       power-cycle 10.0.0.1 for 20.00 s' rebooted '3       dead-host' 'table inet'
   [ "$(grep -c '^from ' <<<"$said")" = 3 ]
   [ ! -e ran ]
 }

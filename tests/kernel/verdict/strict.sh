@@ -155,14 +155,6 @@ test_a_mistyped_variable_does_not_prevent_a_heal() {
   has_no_rules
 }
 
-test_the_variable_sets_the_limits_of_a_drill() {
-  plan() { playdead drill 10.0.0.2:7000 --dry-run "$@" -- true | grep ^from; }
-  plan >lenient
-  plan --strict >strict
-  PLAYDEAD_STRICT=1 plan | diff strict -
-  not diff lenient strict
-}
-
 # tier: slow
 test_a_probe_fails_on_what_it_did_not_expect_or_verify() {
   probe() { playdead probe --netns n1 "$@"; }

@@ -20,13 +20,11 @@ pub(super) fn describe_accepted(rows: &[&RoundReport], accepted: &[&str]) -> Str
 fn has_passed(kind: &str, rows: &[&RoundReport]) -> bool {
     let has_result = |result| rows.iter().any(|row| row.kind == kind && row.result == result);
     let has_finished = rows.iter().any(|row| row.kind == kind && !row.has_pending_turn);
-    let has_hung = rows.iter().any(|row| row.kind == kind && row.hung);
     let has_late_damage = rows.iter().filter_map(|row| row.etcd.as_ref()).any(|etcd| etcd.caused_by == Some(kind));
     has_finished
         && has_result(RoundResult::Passed)
         && !has_result(RoundResult::Failed)
         && !has_result(RoundResult::Untested)
-        && !has_hung
         && !has_late_damage
 }
 
@@ -45,7 +43,6 @@ mod tests {
         let describe = |rows: &[&RoundReport]| describe_accepted(rows, &["dead-host"]);
         assert_eq!(describe(&[&first, &last]), "; accepted, but now passing: dead-host");
         assert_eq!(describe(&[&first]), "");
-        assert_eq!(describe(&[&RoundReport { hung: true, ..last.clone() }]), "");
         assert_eq!(describe(&[&first, &last, &next]), "");
     }
 }

@@ -60,7 +60,6 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
     {
         bail!(Usage(format!("{} starts the service, so it needs a COMMAND", plan.name)));
     }
-    drill.gate.has_only_starts = plans.iter().all(|plan| plan.starts_service());
     let mut options = EtcdOptions {
         plans,
         pair,

@@ -69,9 +69,6 @@ impl EtcdSummary {
         if outcomes.any(|outcome| matches!(outcome, Outcome::StartsOnlyOnce(_))) {
             verdict.push_str("; the service cannot be started twice");
         }
-        if rows.iter().any(|row| row.has_passed_without_step_down()) {
-            verdict.push_str("; not seen: that a cut-off leader steps down");
-        }
         let unproven = joined(rows.iter().filter(|row| is_skipped_as_unproven(row)).map(|row| row.kind), ", ");
         if !unproven.is_empty() {
             verdict = format!("{verdict}; not tested by this request: {unproven}");

@@ -1,5 +1,4 @@
-//! Builds a drill from its options. A drill of one peer has no limits by default, as released. `--strict` and `--etcd`
-//! supply the ones that are missing.
+//! Builds a drill from its options, and supplies the limits that they leave out.
 
 use std::time::Duration;
 
@@ -15,7 +14,8 @@ use crate::error::Usage;
 pub(super) const DEFAULT_LIMIT: Duration = Duration::from_secs(15);
 /// By default, a fault lasts this much longer than its limits.
 const DOWN_BEYOND_LIMIT: Duration = Duration::from_secs(5);
-const DEFAULT_DOWN: Duration = Duration::from_secs(10);
+/// A drill of one peer needs this long to tell a slow stream from an idle connection, whatever its limits.
+const MIN_DEFAULT_DOWN: Duration = Duration::from_secs(10);
 const DEFAULT_DELAY: Duration = Duration::from_millis(500);
 const DEFAULT_EVERY: Duration = Duration::from_millis(200);
 const DEFAULT_SETTLE: Duration = Duration::from_secs(1);
@@ -51,10 +51,8 @@ pub(super) fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
         limits,
         gate: Gate {
             accepted: args.accepted()?,
-            is_strict: args.strict,
             allows_offline: args.allow_offline,
             has_kinds: !args.kinds.is_empty(),
-            has_only_starts: false,
         },
     })
 }
@@ -66,8 +64,9 @@ fn service(args: &DrillArgs) -> Option<Service> {
 }
 
 fn limits_and_down(args: &DrillArgs) -> (Limits, Duration) {
+    let default_limit = DEFAULT_LIMIT.min(args.down.unwrap_or(Duration::MAX));
     let mut limits = Limits {
-        notice: args.notice_within,
+        notice: args.notice_within.unwrap_or(default_limit),
         recover: args.recover_within,
         gap: args.max_gap,
         stuck: args.stuck_within,
@@ -76,20 +75,17 @@ fn limits_and_down(args: &DrillArgs) -> (Limits, Duration) {
         allows_offline: args.allow_offline,
         is_strict: args.strict,
     };
-    let default_limit = DEFAULT_LIMIT.min(args.down.unwrap_or(Duration::MAX));
-    let mut default_down = DEFAULT_DOWN;
     if args.etcd.is_some() {
-        let limit = args.max_gap.or(args.notice_within).unwrap_or(default_limit);
+        let limit = args.max_gap.unwrap_or(limits.notice);
         limits.gap = Some(limit);
-        limits.notice.get_or_insert(limit);
+        limits.notice = args.notice_within.unwrap_or(limit);
         limits.recover.get_or_insert(limit);
-    } else if args.strict {
-        limits.notice.get_or_insert(default_limit);
-    }
-    if args.etcd.is_some() || args.strict {
-        default_down = limits.notice.max(limits.gap).unwrap_or_default() + DOWN_BEYOND_LIMIT;
     }
 
+    let mut default_down = limits.notice.max(limits.gap.unwrap_or_default()) + DOWN_BEYOND_LIMIT;
+    if args.etcd.is_none() {
+        default_down = default_down.max(MIN_DEFAULT_DOWN);
+    }
     let down = args.down.unwrap_or(default_down);
     limits.timeout = args.timeout.unwrap_or(DEFAULT_TIMEOUT.max(down));
     (limits, down)

@@ -5,7 +5,7 @@ use expect_test::expect_file;
 use super::etcd_report::EtcdSummary;
 use super::options::DEFAULT_LIMIT;
 use super::replay_tests::{DRILLS, load};
-use crate::drill::{EtcdOptions, Gate, Limits, PairFailure, PairRecording};
+use crate::drill::{EtcdOptions, Limits, PairFailure, PairRecording};
 
 /// `problems` has `ROUND:CODE` for each round that does not pass.
 fn replay(drill: &str, problems: &str) {
@@ -63,21 +63,10 @@ fn real_programs_elect_two_leaders() {
 }
 
 #[test]
-fn vault_has_no_leader_while_a_member_is_cut_off() {
-    replay("vault", "leader-no-quorum:no-leader");
-}
-
-#[test]
-fn strict_does_not_pass_a_leader_that_stops_answering() {
-    let strict = Gate { is_strict: true, ..Gate::default() };
-    let accepting = Gate { accepted: vec!["leader-cut-off"], ..strict.clone() };
-    for (drill, gate, code, fails_drill) in [
-        ("pair-agent", &strict, "ok", false),
-        ("pair-vault", &strict, "step-down-unseen", true),
-        ("pair-vault", &accepting, "step-down-unseen", false),
-    ] {
-        let (_, cut_off) = load::<PairRecording>(drill, |_| ()).remove(0);
-        let report = gate.apply(cut_off.judge());
-        assert_eq!((report.fails_drill(), report.etcd.unwrap().outcome.code()), (fails_drill, code), "{drill}");
-    }
+fn vault_does_not_answer_without_etcd_and_has_no_leader_while_a_member_is_cut_off() {
+    replay(
+        "vault",
+        "leader-cut-off:step-down-unseen leader-no-quorum:no-leader standby-cut-off:step-down-unseen \
+         both-alone:step-down-unseen",
+    );
 }

@@ -37,9 +37,6 @@ fn describe_member(round: &RoundReport) -> String {
 
 fn remarks(pair: &PairReport) -> String {
     let mut remarks = pair.describe_times();
-    if pair.is_step_down_unseen {
-        remarks.push(format!("stepping down of {} not seen", pair.leader));
-    }
     remarks.extend(pair.copies.iter().filter_map(describe_restarts));
     remarks.join("; ")
 }

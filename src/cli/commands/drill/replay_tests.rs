@@ -166,7 +166,7 @@ fn an_expired_lock_and_a_late_crash_fail() {
 #[test]
 fn a_request_that_needs_no_etcd_passes_only_a_sound_service() {
     replay("cached-sound", 4, "");
-    replay("cached-defaults", 15, "");
+    replay("cached-defaults", 15, "long-outage:catch-up-unproven start-alone:catch-up-unproven");
     let reports = replay("cached-pinned", 2, "dead-process:cached no-quorum:cached");
     assert_hint(&reports, "dead-process", "writes a key");
     replay("cached-no-leader", 1, "no-quorum:cached");
@@ -174,16 +174,7 @@ fn a_request_that_needs_no_etcd_passes_only_a_sound_service() {
 }
 
 #[test]
-fn strict_fails_the_default_rounds_that_a_better_request_would_test() {
-    let gate = Gate { is_strict: true, ..Gate::default() };
-    let mut recordings = load::<Recording>("cached-defaults", |_| ());
-    recordings.retain(|(_, recording)| gate.apply(recording.judge()).fails_drill());
-    let names: Vec<_> = recordings.iter().map(|(name, _)| name).collect();
-    assert_eq!(names, ["long-outage", "start-alone"]);
-}
-
-#[test]
-fn traefik_passes_under_strict_only_with_all_four_failures_accepted() {
+fn traefik_passes_only_with_all_four_failures_accepted() {
     let known = ["hung-process", "dead-host", "no-quorum", "election"];
     let mut reports = Vec::new();
     for (name, recording) in load::<Recording>("traefik", |_| ()) {
@@ -191,7 +182,7 @@ fn traefik_passes_under_strict_only_with_all_four_failures_accepted() {
     }
     for left_out in known.map(Some).into_iter().chain([None]) {
         let accepted = known.into_iter().filter(|name| Some(*name) != left_out).collect();
-        let gate = Gate { accepted, is_strict: true, ..Gate::default() };
+        let gate = Gate { accepted, ..Gate::default() };
         let failing = reports.iter().filter(|report| gate.apply((*report).clone()).fails_drill());
         assert_eq!(failing.map(|report| report.kind).collect::<Vec<_>>(), Vec::from_iter(left_out));
     }

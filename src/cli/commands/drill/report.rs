@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use super::accepted::describe_accepted;
 use super::details::{indented, sections};
 use super::etcd_report::EtcdSummary;
-use super::options::DEFAULT_LIMIT;
 use crate::cli::logging;
 use crate::drill::{BASELINE_KIND, Drill};
 use crate::fault::joined;
@@ -105,38 +104,10 @@ impl Report {
         let failed = rounds.iter().filter(|round| round.fails_drill()).count();
         let verdict = match outcome {
             RunResult::Unmet => format!("{failed} of {faults} rounds with a fault did not pass"),
-            RunResult::Passed => self.describe_pass(rounds, faults),
+            RunResult::Passed => describe_pass(rounds, self.drill.limits.gap.is_some()),
             RunResult::Broken | RunResult::Interrupted => outcome.text().into(),
         };
         verdict + &describe_accepted(rounds, accepted)
-    }
-
-    /// Names the rounds that have passed only because no limit was set.
-    fn describe_pass(&self, rounds: &[&RoundReport], faults: usize) -> String {
-        let has_hang_limit = self.drill.limits.notice.is_some();
-        let is_late = |round: &RoundReport| {
-            let is_silent = round.first_error_ms.is_some_and(|ms| ms > DEFAULT_LIMIT.as_secs_f64() * 1e3);
-            is_silent && round.down_throughout && round.closed_ms.is_none() && !has_hang_limit
-        };
-        let hung = passed_kinds(rounds, |round| round.hung || is_late(round));
-        let partly_down = passed_kinds(rounds, |round| round.partly_down && !self.drill.limits.is_strict);
-        let down = passed_kinds(rounds, |round| round.down_throughout);
-
-        let mut lenient =
-            passed_kinds(rounds, |round| hung.contains(&round.kind) || partly_down.contains(&round.kind)).join(", ");
-        lenient.push_str(" passed only because no limit was set");
-        if !hung.is_empty() {
-            let count = hung.len();
-            format!("the client hung in {count} of {faults} rounds; add --notice-within or --strict; {lenient}")
-        } else if !partly_down.is_empty() {
-            format!("passed, but errors continued between the successes; add --strict; {lenient}")
-        } else if !has_hang_limit && self.drill.limits.gap.is_none() {
-            "passed; add --notice-within or --strict to fail a client that hangs".into()
-        } else if !down.is_empty() {
-            format!("passed, but down throughout {}; add --max-gap to require a failover", down.join(", "))
-        } else {
-            RunResult::Passed.text().into()
-        }
     }
 }
 
@@ -159,12 +130,30 @@ fn took_ms(events: &[Stamped]) -> f64 {
     events.last().map_or(0.0, |last| last.ms)
 }
 
-fn passed_kinds(rounds: &[&RoundReport], is_selected: impl Fn(&RoundReport) -> bool) -> Vec<&'static str> {
-    rounds
-        .iter()
-        .filter(|round| round.result == RoundResult::Passed && is_selected(round))
-        .map(|round| round.kind)
-        .collect()
+/// Names the rounds in which the client has noticed the fault and recovered, but has not worked without the peer.
+fn describe_pass(rounds: &[&RoundReport], has_gap_limit: bool) -> String {
+    let mut down = Vec::new();
+    let mut partly_down = Vec::new();
+    for round in rounds.iter().filter(|round| round.result == RoundResult::Passed) {
+        if round.down_throughout {
+            down.push(round.kind);
+        } else if round.partly_down {
+            partly_down.push(round.kind);
+        }
+    }
+
+    let mut outages = Vec::new();
+    if !down.is_empty() {
+        outages.push(format!("down throughout {}", down.join(", ")));
+    }
+    if !partly_down.is_empty() {
+        outages.push(format!("partly down in {}", partly_down.join(", ")));
+    }
+    if outages.is_empty() {
+        return RunResult::Passed.text().into();
+    }
+    let advice = if has_gap_limit { "" } else { "; add --max-gap to require a failover" };
+    format!("passed, but {}{advice}", outages.join(", and "))
 }
 
 /// No wait proves a recovery, so the report states the weakest evidence of a round that passed.

@@ -35,7 +35,7 @@ impl Recording {
             limits.recover = Some(limits.for_recovery() + extra_time);
         } else {
             limits.gap = Some(limits.for_gaps() + extra_time);
-            limits.notice = limits.notice.map(|limit| limit + extra_time);
+            limits.notice += extra_time;
         }
         self.grace = Some(grace);
     }

@@ -5,6 +5,7 @@
 //! drill, a broken fault or a broken cluster overrides them.
 
 mod recording;
+mod slow_checks;
 mod strips;
 #[cfg(test)]
 mod tests;
@@ -24,9 +25,6 @@ use crate::record::{CopyReport, EtcdRound, MemberRoles, PairReport, RoundReport}
 const MAX_PAUSE: Duration = Duration::from_secs(3);
 /// A shorter time in which neither copy said yes is only the pause between two checks.
 const MIN_VACANCY: Duration = Duration::from_millis(500);
-/// A no that takes this long, and this many times as long as usual, comes from a timeout inside the check or the service.
-const MIN_WAIT: Duration = Duration::from_millis(300);
-const WAIT_FACTOR: u32 = 3;
 
 impl PairRecording {
     pub(crate) fn judge(&self) -> RoundReport {
@@ -43,7 +41,7 @@ impl PairRecording {
             neither_led_ms: ms(self.vacancies().into_iter().map(Span::length).sum()),
             takeover_ms: self.takeover().map(ms),
             takeover_after_kill_ms: self.takeover_after_kill().map(ms),
-            is_step_down_unseen: self.is_step_down_unseen(),
+            is_step_down_unseen: self.unseen_step_down().is_some(),
         };
         let roles = MemberRoles {
             members: Vec::from_iter(self.isolated_member()),
@@ -139,7 +137,10 @@ impl PairRecording {
             let victim = if self.failure == PairFailure::StandbyCutOff { other(self.leader) } else { self.leader };
             return Some(PairOutcome::NotAffected { copy: self.name(victim), missed: self.missed() });
         }
-        (!self.is_complete).then_some(PairOutcome::Unsteady)
+        if !self.is_complete {
+            return Some(PairOutcome::Unsteady);
+        }
+        self.unseen_step_down()
     }
 
     fn missed(&self) -> Missed {
@@ -192,44 +193,11 @@ impl PairRecording {
         vacancies
     }
 
-    /// Whether the cut-off leader's checks have only timed out since its last yes.
-    fn is_step_down_unseen(&self) -> bool {
-        let leader = &self.copies[self.leader];
-        let has_exited = leader.absences.iter().any(|absence| absence.span.overlaps(self.fault));
-        let is_cut_off = matches!(self.failure, PairFailure::LeaderCutOff | PairFailure::LeaderNoQuorum);
-        if !is_cut_off || has_exited {
-            return false;
-        }
-
-        let wait = MIN_WAIT.max(self.usual_check_time() * WAIT_FACTOR);
-        let mut has_timed_out = false;
-        for check in leader.checks.iter().rev().filter(|check| self.fault.contains(check.span)) {
-            match check.answer {
-                Answer::No if check.span.length() < wait => return false,
-                Answer::No | Answer::Timeout => has_timed_out = true,
-                Answer::Yes => break,
-            }
-        }
-        has_timed_out
-    }
-
-    /// The median of the leader's checks before the failure.
-    fn usual_check_time(&self) -> Duration {
-        let before = self.copies[self.leader].checks.iter().filter(|check| check.span.end <= self.fault.start);
-        let mut times: Vec<_> = before.map(|check| check.span.length()).collect();
-        times.sort();
-        times.get(times.len() / 2).copied().unwrap_or_default()
-    }
-
     fn notes(&self) -> Vec<Note> {
         if !self.two_leader_spans().is_empty() {
             return Vec::new();
         }
-        let mut notes = Vec::from_iter(self.advise_fencing());
-        if self.is_step_down_unseen() && self.takeover().is_some_and(|time| time <= self.fault.length()) {
-            notes.push(Note::StepDownUnseen(self.name(self.leader)));
-        }
-        notes
+        Vec::from_iter(self.advise_fencing())
     }
 
     /// For a resumed leader that has stepped down, but not at once.

@@ -158,7 +158,7 @@ impl CopyRecording {
         self.absences.last().is_some_and(|absence| absence.span.end == NEVER)
     }
 
-    fn counts(&self, check: &Check) -> bool {
+    pub(super) fn counts(&self, check: &Check) -> bool {
         !self.absences.iter().any(|absence| absence.with_grace().overlaps(check.span))
     }
 
@@ -194,7 +194,7 @@ impl CopyRecording {
     }
 }
 
-fn span_of(run: &[Check]) -> Span {
+pub(super) fn span_of(run: &[Check]) -> Span {
     Span { start: run[0].span.start, end: run[run.len() - 1].span.end }
 }
 

@@ -223,22 +223,59 @@ fn a_pause_of_drill_excuses_a_gap_but_not_two_leaders() {
 }
 
 #[test]
-fn a_cut_off_leader_that_stops_answering_passes_with_a_remark() {
-    for (under_fault, is_unseen) in [("??????", true), ("L.L???", true), ("L.????", false), ("L--???", false)] {
-        let recording = round(LeaderCutOff, [&format!("LL|{under_fault}|...|..LLLLL"), "..|...LLL|LLL|---...."]);
-        assert_eq!((code(&recording), details(&recording).is_step_down_unseen), ("ok", is_unseen), "{under_fault}");
+fn a_victim_that_stops_answering_beside_a_leader_does_not_pass() {
+    #[rustfmt::skip]
+    let cases = [
+        (true,  LeaderCutOff,   ["LL|??????|...|..LLLLL",         "..|...LLL|LLL|---...."]),
+        (true,  LeaderCutOff,   ["LL|L.????|...|..LLLLL",         "..|...LLL|LLL|---...."]),
+        (true,  LeaderCutOff,   ["LL|L????.|...|..LLLLL",         "..|...LLL|LLL|---...."]),
+        (true,  LeaderCutOff,   ["LL|L.....|???|..LLLLL",         "..|...LLL|LLL|---...."]),
+        (false, LeaderCutOff,   ["LL|???...|...|..LLLLL",         "..|...LLL|LLL|---...."]),
+        (false, LeaderCutOff,   ["LL|L...?.|...|..LLLLL",         "..|...LLL|LLL|---...."]),
+        // An exit is a step down, but only from then on.
+        (false, LeaderCutOff,   ["LL|L-????|...|..LLLLL",         "..|...LLL|LLL|---...."]),
+        (true,  LeaderCutOff,   ["LL|L????-|...|..LLLLL",         "..|...LLL|LLL|---...."]),
+        (true,  LeaderNoQuorum, ["LL|LL???????|...|..LLLLL",      "..|....LLLLL|LLL|---...."]),
+        (true,  LeaderFrozen,   ["LL|******|????????|..LLLLL",    "..|...LLL|LLLLLLLL|---...."]),
+        (false, LeaderFrozen,   ["LL|******|?????...|..LLLLL",    "..|...LLL|LLLLLLLL|---...."]),
+        (true,  StandbyCutOff,  ["LL|LLLLLL|LLL|---....",         "..|??????|...|..LLLLL"]),
+        (true,  BothAlone,      ["LL|????????|LLLLL|---....",     "..|????????|.....|..LLLLL"]),
+        (false, BothAlone,      ["LL|????????|LLLLL|---....",     "..|........|.....|..LLLLL"]),
+        (false, LeaderBlips,    ["LL|LL???LLLL|LLL",              "..|.........|..."]),
+    ];
+    for (is_unseen, failure, strips) in cases {
+        let recording = round(failure, strips);
+        let expected = if is_unseen { "step-down-unseen" } else { "ok" };
+        assert_eq!((code(&recording), details(&recording).is_step_down_unseen), (expected, is_unseen), "{strips:#?}");
+    }
+}
+
+/// From the cut until the kill, each check of the copy takes `length`, and before the cut `usual`.
+fn set_check_times(recording: &mut PairRecording, copy: usize, usual: u64, length: u64) {
+    for check in &mut recording.copies[copy].checks {
+        if check.span.start < recording.fault.start {
+            check.span.start = check.span.end.saturating_sub(ms(usual));
+        } else if check.span.start < recording.kill.start {
+            check.span.end = check.span.start + ms(length);
+        }
     }
 }
 
 #[test]
 fn a_check_with_its_own_timeout_does_not_show_a_step_down() {
-    for (length, is_unseen) in [(1000, true), (250, false)] {
-        let mut recording = round(LeaderCutOff, ["LL|??????|...|..LLLLL", "..|...LLL|LLL|---...."]);
-        for check in recording.copies[0].checks.iter_mut().filter(|check| check.answer == Answer::Timeout) {
-            check.answer = Answer::No;
-            check.span.end = check.span.start + ms(length);
-        }
-        assert_eq!((details(&recording).is_step_down_unseen, recording.notes().len()), (is_unseen, is_unseen.into()));
+    for (usual, of_leader, of_standby, expected) in [
+        (20, 1020, 20, "step-down-unseen"),
+        (20, 120, 20, "step-down-unseen"),
+        (500, 1000, 500, "step-down-unseen"),
+        (20, 90, 20, "ok"),
+        // The check is always slow, or the machine is busy.
+        (500, 600, 500, "ok"),
+        (20, 400, 300, "ok"),
+    ] {
+        let mut recording = round(LeaderCutOff, ["LL|........|...|..LLLLL", "..|...LLLLL|LLL|---...."]);
+        set_check_times(&mut recording, 0, usual, of_leader);
+        set_check_times(&mut recording, 1, usual, of_standby);
+        assert_eq!(code(&recording), expected, "{usual} {of_leader} {of_standby}");
     }
 }
 

@@ -86,8 +86,7 @@ impl Case {
             missed_error: None,
             server_ports: [7000].into(),
         };
-        let limits =
-            Limits { notice: Some(ms(5000)), recover: Some(ms(5000)), timeout: ms(20_000), ..Limits::default() };
+        let limits = Limits { notice: ms(5000), recover: Some(ms(5000)), timeout: ms(20_000), ..Limits::default() };
         let (events, exchanges, connections, operations) = Default::default();
         Self {
             events,
@@ -176,8 +175,8 @@ impl Case {
         self
     }
 
-    pub(super) fn without_limits(self) -> Self {
-        self.with(|case| (case.limits.notice, case.limits.recover) = (None, None))
+    pub(super) fn with_loosest_limits(self) -> Self {
+        self.with(|case| (case.limits.notice, case.limits.recover) = (case.fault.down, None))
     }
 
     /// drill takes no samples in this period, and timestamps its events at the end. The last poll is 100 ms before it.
@@ -361,6 +360,14 @@ pub(super) fn assert_hint(report: &RoundReport, hint: &str) {
 pub(super) fn assert_fails(report: &RoundReport, reason: &str) {
     assert_is(report, RoundResult::Failed, reason);
     assert_eq!(report.reasons.len(), 1, "{report:#?}");
+}
+
+/// The same for a hang that outlasts the fault, and so may also exceed the limit under it.
+#[track_caller]
+pub(super) fn assert_fails_to_recover(report: &RoundReport, reason: &str) {
+    let mut report = report.clone();
+    report.reasons.retain(|reason| !reason.contains("--notice-within"));
+    assert_fails(&report, reason);
 }
 
 #[track_caller]

@@ -41,13 +41,19 @@ fn a_client_that_moves_after_an_error_passes_and_its_new_server_is_named() {
 
 #[test]
 fn a_client_that_keeps_returning_to_the_dead_peer_has_not_moved() {
-    let report = limited(DeadHost).errors(2550..12_000).ok(3100..END).judge();
+    let losing = || limited(DeadHost).errors(2550..12_000).ok(3100..END);
+    let report = losing().judge();
+    assert_fails(&report, "errors kept returning between the successes (--max-gap 3s)");
+    assert_hint(&report, "keeps sending some requests");
+
+    let report = losing().with(|case| case.limits.gap = None).judge();
     assert_eq!((report.result, report.partly_down, report.moved_to), (Passed, true, None));
     assert!(report.remarks()[0].contains("errors continued"), "{report:#?}");
 
     let at_random = limited(DeadHost).error(3050).error(4050).error(7050).error(9050).ok(3100..END).judge();
-    assert_eq!((at_random.partly_down, at_random.moved_to), (true, None));
+    assert_eq!((at_random.result, at_random.partly_down, at_random.moved_to), (Failed, true, None));
 
+    assert_eq!(limited(DeadHost).errors(2550..8000).ok(3100..END).judge().result, Passed);
     assert!(!limited(DeadHost).errors(2550..8000).ok(3100..END).judge().partly_down);
     assert!(!limited(DeadHost).ok(2020..2200).errors(3000..12_000).ok(12_100..END).judge().partly_down);
 }
@@ -86,6 +92,15 @@ fn the_heal_waits_for_a_gap_that_it_would_cut_short() {
     assert!(!stops_at(10_100).would_heal_at(13_000));
     assert!(stops_at(10_100).would_heal_at(13_001));
     assert!(stops_at(10_100).ok(12_500..12_501).would_heal_at(12_600));
+}
+
+#[test]
+fn the_heal_waits_to_see_whether_the_errors_have_stopped() {
+    let two_errors = || limited(DeadHost).error(3050).error(8050).ok(2100..END);
+    assert!(!two_errors().would_heal_at(18_000));
+    assert!(two_errors().would_heal_at(18_050));
+    assert!(two_errors().error(13_050).would_heal_at(13_050));
+    assert!(two_errors().with(|case| case.limits.gap = None).would_heal_at(12_000));
 }
 
 #[test]

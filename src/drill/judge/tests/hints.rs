@@ -36,13 +36,13 @@ fn a_missing_recovery_is_explained_by_the_clients_connections() {
     assert_hint(&failing(DeadHost).flow(Sent, PEER, 3000..END).judge(), "slow to use the peer again");
 }
 
-/// A client that reconnects without a word until the heal, which no limit forbids.
+/// A client that gives up a connection and reports errors until the heal.
 fn retrying() -> Case {
-    Case::requesting(DeadHost).connection(&[(2100, Connect), (4000, Close)]).with(|case| case.limits.notice = None)
+    Case::requesting(DeadHost).connection(&[(2100, Connect), (4000, Close)]).errors(4000..12_000)
 }
 
 #[test]
-fn a_failed_round_explains_its_limit_and_not_an_allowed_hang() {
+fn a_failed_round_explains_its_limit() {
     let answers_500 = || retrying().errors(12_100..END);
     let recovered = || retrying().ok(12_100..END);
     let stuck = [steadily(Both), vec![(2100, Write), (12_100, Reply)]].concat();
@@ -54,32 +54,19 @@ fn a_failed_round_explains_its_limit_and_not_an_allowed_hang() {
         (answers_500().connection(&slow_reconnect), "did not recover", "stopped contacting the peer"),
         (answers_500().connection(&[(4000, Connect), (4010, Request)]), "did not recover", "covers the handshake"),
         (retrying().ok(18_000..END), "--recover-within", "slow to use the peer again"),
-        (recovered().operation(2100, Some(12_100)).operation(12_500, None), "not fully recover", "operations hung"),
-        (recovered().with(|case| case.limits.gap = Some(ms(3000))), "--max-gap", "a timeout below --max-gap"),
+        (recovered().operation(12_500, None), "not fully recover", "operations hung"),
+        (recovered().with(|case| case.limits.gap = Some(ms(3000))), "--max-gap", "tried no other server"),
         (
             recovered().connection(&stuck).with(|case| case.limits.stuck = Some(ms(3000))),
             "--stuck-within",
             "this connection kept waiting",
         ),
         (recovered().with(exit), "the client exited", "exited instead of reconnecting"),
-        (recovered().with(|case| case.limits.notice = Some(ms(5000))), "--notice-within", "kept retrying"),
     ];
     for (case, reason, hint) in rows {
         let report = case.judge();
         assert_fails(&report, reason);
         assert_hint(&report, hint);
     }
-
-    let allowed = recovered().judge();
-    assert_eq!(allowed.result, Passed);
-    assert_hint(&allowed, "kept retrying");
-}
-
-#[test]
-fn a_connection_that_may_wait_until_the_heal_does_not_explain_another_limit() {
-    let stuck = [steadily(Both), vec![(2100, Write), (12_100, Reply)]].concat();
-    let failing = || retrying().connection(&stuck).errors(3000..12_000).ok(12_100..END);
-    assert_hint(&failing().with(|case| case.limits.gap = Some(ms(3000))).judge(), "tried no other server");
-    let exit = |case: &mut Case| case.events.push((2500, Observed::Exit("exited with code 1".into())));
-    assert_hint(&failing().with(exit).judge(), "exited instead of reconnecting");
+    assert_eq!(recovered().judge().result, Passed);
 }

@@ -1,7 +1,7 @@
 //! Clients whose output agrees with their traffic.
 
 use super::case::Tcp::{Reply, Request};
-use super::case::{Case, END, PEER, assert_fails, assert_hint, assert_is, ms};
+use super::case::{Case, END, PEER, assert_fails, assert_fails_to_recover, assert_hint, assert_is, ms};
 use crate::drill::judge::Observed;
 use crate::drill::spec::DrillKind::{DeadHost, DeadProcess, Forgotten, HungProcess, PowerCycle, Slow};
 use crate::inject::{Cause, Flow};
@@ -41,14 +41,14 @@ fn successes_without_a_source_are_due_to_the_client_only_if_it_used_the_peer() {
 fn each_limit_fails_the_round() {
     assert_fails(&Case::reading(DeadHost).error(7100).ok(12_000..END).judge(), "first error after 5.10 s");
     assert_fails(&Case::reading(DeadHost).error(3000).ok(17_100..END).judge(), "recovered after 5.10 s");
-    assert_eq!(Case::reading(DeadHost).error(7100).ok(17_100..END).without_limits().judge().result, Passed);
+    assert_eq!(Case::reading(DeadHost).error(7100).ok(17_100..END).with_loosest_limits().judge().result, Passed);
 }
 
 #[test]
 fn a_client_that_waits_for_the_heal_has_not_noticed() {
     // The successes in flight make the silence shorter than the limit.
     let hanging =
-        |kind| Case::reading(kind).ok(2020..2200).ok(12_001..END).with(|case| case.limits.notice = Some(ms(10_000)));
+        |kind| Case::reading(kind).ok(2020..2200).ok(12_001..END).with(|case| case.limits.notice = ms(10_000));
     for (kind, hint) in [(HungProcess, "cannot detect a hung process"), (DeadHost, "TCP_USER_TIMEOUT")] {
         let report = hanging(kind).judge();
         assert_fails(&report, "neither reported an error nor failed over");
@@ -69,10 +69,11 @@ fn a_client_that_waits_through_a_power_cycle_has_neither_noticed_nor_recovered()
 }
 
 #[test]
-fn a_hang_without_a_limit_passes_but_is_reported() {
-    let report = Case::reading(DeadHost).ok(12_001..END).without_limits().judge();
-    assert!(report.result == Passed && report.hung && report.remarks()[0].contains("--notice-within"), "{report:#?}");
-    assert!(!Case::reading(DeadHost).error(11_000).ok(12_001..END).without_limits().judge().hung);
+fn no_limit_lets_a_client_hang_until_the_heal() {
+    let report = Case::reading(DeadHost).ok(12_001..END).with_loosest_limits().judge();
+    assert!(report.result == Failed && report.hung, "{report:#?}");
+    let report = Case::reading(DeadHost).error(11_000).ok(12_001..END).with_loosest_limits().judge();
+    assert!(report.result == Passed && !report.hung, "{report:#?}");
 }
 
 #[test]
@@ -102,7 +103,7 @@ fn successes_before_a_late_error_are_not_a_failover() {
 #[test]
 fn a_lucky_success_is_not_a_recovery() {
     let lucky = || Case::reading(DeadHost).error(3000).ok(12_100..12_400);
-    assert_fails(&lucky().without_limits().judge(), "did not recover in the 30.0 s");
+    assert_fails(&lucky().with_loosest_limits().judge(), "did not recover in the 30.0 s");
     assert_fails(&lucky().ok(END - 200..END).judge(), "did not recover");
     assert_eq!(lucky().ok(20_000..END).judge().recovery_ms, Some(8000.0));
     assert_eq!(lucky().ok(END - 1200..END).judge().recovery_successes, Some(12));
@@ -112,7 +113,7 @@ fn a_lucky_success_is_not_a_recovery() {
 #[test]
 fn forgotten_connections_recover_from_the_injection_and_not_by_a_success_in_flight() {
     let in_flight = || Case::reading(Forgotten).ok_every(20, 2020..2100);
-    assert_fails(&in_flight().without_limits().judge(), "did not recover in the 40.0 s");
+    assert_fails_to_recover(&in_flight().with_loosest_limits().judge(), "did not recover in the 40.0 s");
     assert_eq!(in_flight().error(5000).ok(5100..END).judge().recovery_ms, Some(3100.0));
     let silent = in_flight().ok(5100..END).judge();
     assert_eq!((silent.result, silent.failed_over, silent.recovery_ms), (Passed, true, Some(3100.0)));
@@ -121,10 +122,10 @@ fn forgotten_connections_recover_from_the_injection_and_not_by_a_success_in_flig
 #[test]
 fn a_long_period_does_not_hide_a_stall() {
     let seldom = |kind| Case::reading(kind).with(|case| case.period = 4000).ok(2020..2021);
-    let report = seldom(Forgotten).ok(8020..END).with(|case| case.limits.notice = None).judge();
+    let report = seldom(Forgotten).ok(8020..END).with(|case| case.limits.notice = ms(10_000)).judge();
     assert_fails(&report, "recovered after 6.00 s");
     // The second success was complete before the injection, and printed after the client's pause.
-    let report = seldom(DeadHost).ok(6000..6001).ok(12_010..END).with(|case| case.limits.notice = Some(ms(10_000)));
+    let report = seldom(DeadHost).ok(6000..6001).ok(12_010..END).with(|case| case.limits.notice = ms(10_000));
     assert_fails(&report.judge(), "neither");
 }
 

@@ -122,7 +122,8 @@ fn forgotten_is_not_skipped_if_a_pause_made_it_miss_its_run() {
 
 #[test]
 fn a_pool_that_expires_in_a_pause_has_tested_only_its_connect_timeout() {
-    let service = |kind| Case::reading(kind).operation(1800, Some(1810)).error(4000).ok(12_000..END).without_limits();
+    let service =
+        |kind| Case::reading(kind).operation(1800, Some(1810)).error(4000).ok(12_000..END).with_loosest_limits();
     let closed_at = |kind, at| service(kind).connection(&[(1800, Request), (1810, Reply), (at, Close)]);
     for kind in [DeadHost, HungProcess, Forgotten, PowerCycle] {
         assert_passes(closed_at(kind, 3500));
@@ -179,7 +180,7 @@ fn a_late_sample_of_traffic_from_before_the_last_error_is_not_a_recovery() {
 
 #[test]
 fn a_pause_does_not_count_towards_settling() {
-    let lucky = Case::reading(DeadHost).error(3000).ok(END - 1200..END).without_limits();
+    let lucky = Case::reading(DeadHost).error(3000).ok(END - 1200..END).with_loosest_limits();
     assert_is(&lucky.pause(END - 800..END - 400).judge(), Failed, "did not recover");
 }
 
@@ -191,7 +192,7 @@ fn a_late_heal_excuses_only_what_follows_the_planned_end() {
     assert_passes(healed_at(14_000).error(3000).ok(14_500..END));
     assert_fails(&healed_at(14_000).ok(14_500..END).judge(), "neither");
 
-    let rebooted = Case::reading(PowerCycle).pause(11_500..14_000).healed(14_000).without_limits();
+    let rebooted = Case::reading(PowerCycle).pause(11_500..14_000).healed(14_000).with_loosest_limits();
     assert_fails(&rebooted.connection(&[(2100, Request)]).judge(), "did not recover");
 
     let exit_at = |at| {

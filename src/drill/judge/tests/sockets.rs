@@ -1,7 +1,7 @@
 //! Clients whose sockets show more than their output.
 
 use super::case::Tcp::{BareAck, Both, Close, Reply, Request, Write};
-use super::case::{Case, END, OTHER, PEER, Tcp, assert_fails, assert_is, ms};
+use super::case::{Case, END, OTHER, PEER, Tcp, assert_fails, assert_fails_to_recover, assert_is, ms};
 use crate::drill::spec::DrillKind::{self, DeadHost, DeadProcess, Forgotten, HungProcess, PowerCycle};
 use crate::inject::Flow::{Delivered, Received, Sent};
 use crate::record::EvidenceKind;
@@ -24,25 +24,26 @@ fn a_stuck_connection_fails_the_round_although_other_threads_succeed() {
         let report = used_pool(kind, &steps).judge();
         assert_fails(&report, "10.0.0.9:1 -> 10.0.0.1:7000 of app (pid 7) stayed stuck for at least 9.90 s");
         assert_eq!((report.stuck.len(), report.stuck[0].waited_ms), (1, 9900.0));
-        let report = used_pool(kind, &steps).without_limits().judge();
-        assert_eq!((report.result, report.hung), (Passed, true));
         assert_eq!(used_pool(kind, &[(2100, step), (7000, Close)]).judge().result, Passed);
         assert_fails(&used_pool(kind, &[(2100, step), (7300, Close)]).judge(), "stayed stuck for 5.19 s");
     }
 }
 
 #[test]
-fn a_connection_that_stays_stuck_fails_the_round_without_any_limit() {
+fn a_connection_that_stays_stuck_fails_the_round_under_every_limit() {
     for (kind, step) in [(Forgotten, Write), (Forgotten, Request), (PowerCycle, Request)] {
-        assert_fails(&used_pool(kind, &[(1900, step)]).without_limits().judge(), "did not fully recover");
+        assert_fails_to_recover(
+            &used_pool(kind, &[(1900, step)]).with_loosest_limits().judge(),
+            "did not fully recover",
+        );
     }
 }
 
 #[test]
 fn a_reason_names_a_connection_and_a_time_above_the_limit() {
     let stuck = |from| [(100, Request), (110, Reply), (from, Write)];
-    let report = pool(Forgotten, &stuck(2100)).connection(&stuck(2200)).without_limits().judge();
-    assert_fails(
+    let report = pool(Forgotten, &stuck(2100)).connection(&stuck(2200)).with_loosest_limits().judge();
+    assert_fails_to_recover(
         &report,
         "10.0.0.9:1 -> 10.0.0.1:7000 of app (pid 7) stayed stuck for at least 39.90 s with no timer, as did 1 more",
     );
@@ -111,7 +112,7 @@ fn a_request_without_a_reply_is_never_noticed() {
     assert_eq!(service(Some(3000)).judge().result, Passed);
     assert_fails(&service(Some(12_100)).judge(), "an operation hung for at least 9.90 s");
     assert_fails(&service(Some(3000)).operation(12_500, None).judge(), "did not fully recover: an operation hung");
-    assert_fails(&service(None).without_limits().judge(), "did not fully recover: an operation hung");
+    assert_fails(&service(None).with_loosest_limits().judge(), "did not fully recover: an operation hung");
 }
 
 #[test]
@@ -142,7 +143,7 @@ fn a_failover_needs_data_from_another_server() {
 #[test]
 fn a_status_log_is_neither_a_failover_nor_a_recovery() {
     for kind in [DeadProcess, HungProcess, DeadHost, Forgotten, PowerCycle] {
-        let logging = || Case::requesting(kind).lines(2000..END).without_limits();
+        let logging = || Case::requesting(kind).lines(2000..END).with_loosest_limits();
         let report = logging().judge();
         assert_is(&report, Untested, "--allow-offline");
         assert!(!report.failed_over, "{report:#?}");
@@ -188,8 +189,8 @@ fn traffic_on_another_port_from_before_the_fault_counts_only_after_a_return_to_t
 fn a_silent_stream_is_stuck_beside_a_working_thread() {
     let stream = |kind, last: &[_]| pool(kind, &[&[(100, Request), (1500, Reply), (1900, Reply)], last].concat());
     for kind in [Forgotten, PowerCycle] {
-        let report = stream(kind, &[]).without_limits().judge();
-        assert_fails(&report, "did not fully recover");
+        let report = stream(kind, &[]).with_loosest_limits().judge();
+        assert_fails_to_recover(&report, "did not fully recover");
         assert_eq!((report.idle_connections, report.stuck.len()), (0, 1));
     }
     let report = stream(DeadProcess, &[(2100, Close)]).judge();

@@ -39,7 +39,7 @@ fn a_monitor_that_waits_longer_passes_only_with_its_own_limit() {
 fn the_limit_applies_alone_and_can_be_stricter() {
     let monitor = || with_monitor(DeadHost, &[(5000, Close)]).with(within(2000));
     assert_fails(&monitor().judge(), "--stuck-within 2s");
-    assert_fails(&monitor().without_limits().judge(), "--stuck-within 2s");
+    assert_fails(&monitor().with_loosest_limits().judge(), "--stuck-within 2s");
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn a_limit_beyond_the_fault_extends_it() {
 
 #[test]
 fn a_pause_does_not_hide_a_connection_beyond_the_limit() {
-    let paused = with_monitor(DeadHost, &[(2500, Close)]).without_limits().with(within(2000)).pause(4000..7000);
+    let paused = with_monitor(DeadHost, &[(2500, Close)]).with_loosest_limits().with(within(2000)).pause(4000..7000);
     assert_is(&paused.judge(), Untested, "paused");
 }
 
@@ -70,7 +70,4 @@ fn the_report_has_the_timer_from_the_end_of_the_stall() {
     let report = with_monitor(HungProcess, &[(2200, Keepalive(7_032_000)), (12_100, Keepalive(20_000))]).judge();
     assert_fails(&report, "with keepalive in 117 min");
     assert_eq!((report.stuck[0].timer, report.stuck[0].timer_ms), (Some("keepalive"), Some(7_020_000.0)));
-
-    let report = with_monitor(HungProcess, &[(2200, Keepalive(17_000))]).without_limits().judge();
-    assert!(report.remarks()[0].contains("(keepalive in 5.0 s) hung until the heal"), "{report:#?}");
 }

@@ -1,7 +1,9 @@
 //! Clients that send requests, and those that read a stream.
 
 use super::case::Tcp::{Both, Close, Connect, Exchange, Keepalive, LongReply, Reply, Request};
-use super::case::{Case, END, HTTP2_EVENT, PEER, Tcp, assert_fails, assert_hint, assert_is, ms, steadily};
+use super::case::{
+    Case, END, HTTP2_EVENT, PEER, Tcp, assert_fails, assert_fails_to_recover, assert_hint, assert_is, ms, steadily,
+};
 use crate::drill::spec::DrillKind::{self, DeadHost, DeadProcess, Forgotten, HungProcess, PowerCycle};
 use crate::inject::Flow::Sent;
 use crate::record::RoundResult::{Passed, Untested};
@@ -26,9 +28,6 @@ fn a_client_that_sends_requests_must_report_within_every_limit() {
         assert_fails(&one_error(kind).error(9000).judge(), "reported nothing for 6.00 s");
         assert_eq!(one_error(kind).error(7500).judge().result, Passed);
         assert_eq!(one_error(kind).ok(7500..12_100).judge().result, Passed);
-
-        let report = one_error(kind).without_limits().judge();
-        assert_eq!((report.result, report.hung), (Passed, true));
     }
 }
 
@@ -58,7 +57,7 @@ fn a_reconnect_may_be_slow_while_the_client_keeps_reporting() {
 
 #[test]
 fn the_heal_waits_for_the_silence_after_a_late_first_error() {
-    let late = || Case::requesting(DeadHost).error(9000).with(|case| case.limits.notice = Some(ms(8000)));
+    let late = || Case::requesting(DeadHost).error(9000).with(|case| case.limits.notice = ms(8000));
     assert!(!late().would_heal_at(17_000));
     assert!(late().would_heal_at(17_001));
     assert!(!late().error(9100).would_heal_at(17_100));
@@ -106,10 +105,11 @@ fn a_reply_in_several_segments_is_not_a_stream() {
 
 #[test]
 fn a_silent_http2_stream_is_stuck_beside_a_working_writer() {
-    let beside_writer =
-        |steps: &[_]| Case::requesting(Forgotten).error(3000).ok(3100..END).connection(steps).without_limits().judge();
+    let beside_writer = |steps: &[_]| {
+        Case::requesting(Forgotten).error(3000).ok(3100..END).connection(steps).with_loosest_limits().judge()
+    };
     let report = beside_writer(&steadily(HTTP2_EVENT));
-    assert_fails(&report, "did not fully recover: the connection 10.0.0.9:1");
+    assert_fails_to_recover(&report, "did not fully recover: the connection 10.0.0.9:1");
     assert_hint(&report, "pings");
     assert_eq!(report.idle_connections, 0);
     assert_eq!(

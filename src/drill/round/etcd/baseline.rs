@@ -27,7 +27,7 @@ pub(super) fn start_client(round: &Round, context: &RoundContext, shared: &Share
     let mut client = Client::new(context, drill, drill.judge, running_service, observer)?;
     client.log().messages = Some(Messages::default());
 
-    let limit = drill.limits.notice.unwrap_or(drill.down);
+    let limit = drill.limits.notice;
     if let Some(requests) = &mut client.requests {
         requests.overlap = Overlap::StopAfter(limit);
     }

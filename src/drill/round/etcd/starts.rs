@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use super::{Executed, Stop, Turn};
 use crate::drill::judge::etcd::Grace;
-use crate::drill::judge::{Assume, Pace};
+use crate::drill::judge::{Assume, ContactedBy, Pace};
 use crate::drill::round::warm_up::MAX_STARTS;
 use crate::drill::spec::Victims;
 use crate::record::outcome::Outcome;
@@ -54,7 +54,7 @@ impl Turn<'_, '_> {
         let first_contact = etcd.names().into_iter().min_by_key(|member| {
             let endpoints = etcd.endpoints_of(std::slice::from_ref(member));
             let first = log.sockets.first_contact(&endpoints).unwrap_or(Duration::MAX);
-            (!log.sockets.has_own_contact(&endpoints, since), first)
+            (log.sockets.contacted_by(&endpoints, since), first)
         });
         self.state.usual_start = Some(UsualStart {
             time: Duration::from_secs(since.saturating_sub(started).as_secs() + 1),
@@ -117,7 +117,7 @@ impl Turn<'_, '_> {
             if log.sockets.has_peer_answered()
                 && let Some(streak) = pace.steady_streak(&log.trace, started, now, Assume::Best)
             {
-                has_missed = !log.sockets.has_own_contact(&failing, streak.first);
+                has_missed = log.sockets.contacted_by(&failing, streak.first) == ContactedBy::HelperOrNone;
                 return true;
             }
             now > started + start_time + limit

@@ -23,7 +23,7 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
             thread::spawn(move || io::copy(&mut &connection, &mut &connection));
         }
     });
-    let (client, down) = (places.name(0), if extent == Extent::Quick { "--down 1s" } else { "" });
+    let (client, down) = (places.name(0), if extent == Extent::Quick { "--down 3s" } else { "" });
     let mut turns = [5, 1].map(|jobs| -> Turn {
         let mut words = process::words(&format!("drill 10.99.0.2:7000 --netns {client} --inside --jobs {jobs} {down}"));
         words.extend(["--", "python3", "-c", CLIENT, "10.99.0.2", "--timeout", "0.7"].map(String::from));

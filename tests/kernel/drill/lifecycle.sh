@@ -108,7 +108,7 @@ test_neither_client_nor_fault_survives_a_signal_or_a_closed_stdout() {
     [ $code = "${signal#*:}" ]
     eventually is_clean $!
   done
-  "$PLAYDEAD" drill 10.0.0.1:7000 --down 1500ms --settle 300ms --kinds dead-process -- \
+  "$PLAYDEAD" drill 10.0.0.1:7000 --down 3s --settle 300ms --kinds dead-process -- \
     sh -c 'trap "echo terminated >&2; exit 1" TERM; sleep 1000 & client 10.0.0.1 & wait' > >(true) 2>&1 &
   wait $!
   eventually is_clean $!
@@ -157,12 +157,12 @@ test_a_user_with_sudo_rights_keeps_their_environment() {
   export MARK=kept
   report='echo "$(id -un) $MARK" >identity; echo banner >/dev/stdout
             exec client 10.0.0.1 --timeout 0.7 2>/dev/stderr'
-  as_tester playdead drill 10.0.0.1:7000 --json --down 2s --settle 300ms --kinds dead-process,power-cycle \
+  as_tester playdead drill 10.0.0.1:7000 --json --down 3s --settle 300ms --kinds dead-process,power-cycle \
     --out record -- sh -c "$report" >drill.json
   each_fault '.result == "passed" and .errors > 0 and .packets[0] > 0'
   [ "$(cat identity)" = "tester kept" ]
   rm identity
-  SUDO_UID=$(id -u tester) drill 0 --down 1500ms --kinds dead-process -- sh -c "$report"
+  SUDO_UID=$(id -u tester) drill 0 --down 3s --kinds dead-process -- sh -c "$report"
   [ "$(cat identity)" = "tester kept" ]
 
   as_tester playdead drill 10.0.0.1:7000 --down 2s --settle 300ms --kinds forgotten -- client 10.0.0.1 &

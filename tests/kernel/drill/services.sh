@@ -50,7 +50,7 @@ test_a_service_that_does_not_answer_gets_an_error() {
 test_a_running_service_is_drilled_in_its_namespace() {
   spawn 3 web stand-in web 10.0.0.1
   eventually curl -sf 10.0.0.3:8000/orders
-  drill 3 --down 1500ms --timeout 5s --kinds dead-process,forgotten --netns n3 --request http://10.0.0.3:8000/
+  drill 3 --down 3s --timeout 5s --kinds dead-process,forgotten --netns n3 --request http://10.0.0.3:8000/
   says 'damage from one round can carry over'
   holds '[.rounds[1:][] | [.result, .evidence]] == [["passed", "sockets"], ["failed", "sockets"]]'
   holds '.rounds[2].stuck[0].local | startswith("10.0.0.3:")'

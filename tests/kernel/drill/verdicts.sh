@@ -37,7 +37,7 @@ test_a_client_that_never_recovers_fails_without_any_limit() {
 
 # tier: slow
 test_a_slow_recovery_exceeds_its_limit() {
-  drill 3 --down 2s --recover-within 300ms --kinds forgotten -- client 10.0.0.1 --timeout 2
+  drill 3 --down 5s --recover-within 300ms --kinds forgotten -- client 10.0.0.1 --timeout 2
   each_fault '.result == "failed" and .recovery_ms > 300 and (.reasons[0] | test("--recover-within 300ms"))'
 }
 
@@ -103,7 +103,7 @@ test_a_fault_that_misses_the_client_fails_even_if_it_closes_another_connection()
 test_slow_delays_the_client_and_can_exceed_its_timeout() {
   drill 0 --down 4s --notice-within 4s --kinds slow --delay 300ms -- client 10.0.0.1
   each_fault '.errors == 0 and .longest_gap_ms >= 600 and (.failed_over | not)'
-  drill 0 --down 2s --kinds slow -- client 10.0.0.1 --timeout 0.7
+  drill 0 --down 3s --kinds slow -- client 10.0.0.1 --timeout 0.7
   each_fault '.first_error == "timed out"'
 }
 
@@ -117,7 +117,7 @@ test_patterns_classify_colored_lines_on_either_stream() {
 
 # tier: slow
 test_the_client_can_run_inside_the_target() {
-  drill 0 --down 1500ms --kinds dead-process --netns n3 --inside -- client 10.0.0.1
+  drill 0 --down 3s --kinds dead-process --netns n3 --inside -- client 10.0.0.1
   each_fault '.errors > 0'
   drill 3 --down 1500ms --kinds dead-process --netns n3 -- client 10.0.0.1
   each_fault '.result == "untested" and (.hint | test("--inside"))'

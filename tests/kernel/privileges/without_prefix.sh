@@ -8,7 +8,7 @@ hosts 3
 nodes 2 'check = "tcp", client-port = 80'
 for i in 1 2; do spawn $i web python3 -m http.server 80; done
 for i in 1 2; do eventually curl -s 10.0.0.$i; done
-drill='drill 10.0.0.2 --kinds dead-host --down 1s --settle 200ms --allow-offline'
+drill='drill 10.0.0.2 --kinds dead-host --down 2s --settle 200ms --allow-offline'
 printf '#!/bin/bash\nwhile echo ok; do echo >/dev/udp/10.0.0.2/9; sleep 0.1; done 2>/dev/null\n' >/run/bin/client
 chmod 755 /run/bin/client
 

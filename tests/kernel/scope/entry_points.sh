@@ -53,7 +53,7 @@ test_a_drill_counts_only_its_own_client() {
     curl -sm60 10.0.0.2 >/dev/null || echo failed >>bystander.log
     sleep 0.05
   done) &
-  drill='drill 10.0.0.2:80 --scope command --kinds dead-process,power-cycle --down 3s --settle 200ms --json'
+  drill='drill 10.0.0.2:80 --scope command --kinds dead-process,power-cycle --down 4s --settle 200ms --json'
   as_tester playdead $drill -- curl -sm2 10.0.0.2 >report.json
   jq -e '[.rounds[1:][] | .result == "passed" and .errors > 0] == [true, true]' report.json
   ends 3 playdead $drill -- sh -c 'curl -s 10.0.0.2:81; true'

@@ -4,6 +4,7 @@ mod case;
 mod etcd;
 mod etcd_grace;
 mod failover;
+mod helpers;
 mod hints;
 mod limits;
 mod output;

@@ -32,6 +32,7 @@ test_bad_options_are_refused() {
   is_refused '--leads' 127.0.0.1:1 --leads true -- true
   is_refused '--leads' --etcd --ready true -- true
   is_refused 'COMMAND' --etcd --leads true --request true
+  for check in --always --when-alone; do is_refused 'add --request' --etcd --leads true $check true -- true; done
   is_refused '--ttl' --etcd --leads true --ttl 0s -- true
 }
 
@@ -40,7 +41,7 @@ rounds_of() { playdead drill --etcd --leads true --dry-run --json "$@" -- true |
 test_the_default_rounds_depend_on_a_request() {
   local six=leader-cut-off,leader-no-quorum,leader-frozen,standby-cut-off,both-alone,leader-blips
   [ "$(rounds_of)" = $six ]
-  [[ $(rounds_of --request true) == "no fault,dead-process,"*",start-alone,$six" ]]
+  [[ $(rounds_of --request true --always true) == "no fault,dead-process,"*",start-alone,$six" ]]
   [ "$(rounds_of --request true --kinds both-alone,Both-Alone)" = both-alone ]
   [ "$(rounds_of --kinds leader-blips,dead-host)" = 'no fault,dead-host,leader-blips' ]
 }

@@ -222,7 +222,11 @@ impl Drill {
         if self.service.as_ref().is_some_and(|service| service.every >= self.down) {
             return Err("--every must be shorter than --down, or the fault could fall between two requests".into());
         }
-        if self.etcd.is_some() {
+        if let Some(etcd) = &self.etcd {
+            let has_check = etcd.always.is_some() || etcd.when_alone.is_some();
+            if has_check && etcd.plans.is_empty() && !self.gate.has_kinds {
+                return Err("--always and --when-alone run only in the rounds with one copy; add --request".into());
+            }
             // The members are not known yet.
             return Ok(());
         }

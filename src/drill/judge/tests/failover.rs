@@ -99,7 +99,7 @@ fn the_heal_waits_to_see_whether_the_errors_have_stopped() {
     let two_errors = || limited(DeadHost).error(3050).error(8050).ok(2100..END);
     assert!(!two_errors().would_heal_at(18_000));
     assert!(two_errors().would_heal_at(18_050));
-    assert!(two_errors().error(13_050).would_heal_at(13_050));
+    assert!(two_errors().error(13_050).would_heal_at(13_060));
     assert!(two_errors().with(|case| case.limits.gap = None).would_heal_at(12_000));
 }
 

@@ -106,7 +106,8 @@ fn a_reply_in_several_segments_is_not_a_stream() {
 #[test]
 fn a_silent_http2_stream_is_stuck_beside_a_working_writer() {
     let beside_writer = |steps: &[_]| {
-        Case::requesting(Forgotten).error(3000).ok(3100..END).connection(steps).with_loosest_limits().judge()
+        let case = Case::requesting(Forgotten).error(3000).ok(3100..END).connection(steps);
+        case.with_loosest_limits().with(|case| case.limits.notice = ms(15_000)).judge()
     };
     let report = beside_writer(&steadily(HTTP2_EVENT));
     assert_fails_to_recover(&report, "did not fully recover: the connection 10.0.0.9:1");

@@ -32,6 +32,7 @@ test_bad_options_are_refused() {
   is_refused '--leads' 127.0.0.1:1 --leads true -- true
   is_refused '--leads' --etcd --ready true -- true
   is_refused 'COMMAND' --etcd --leads true --request true
+  for check in --always --when-alone; do is_refused 'add --request' --etcd --leads true $check true -- true; done
   is_refused '--ttl' --etcd --leads true --ttl 0s -- true
 }
 
@@ -40,7 +41,7 @@ rounds_of() { playdead drill --etcd --leads true --dry-run --json "$@" -- true |
 test_the_default_rounds_depend_on_a_request() {
   local six=leader-cut-off,leader-no-quorum,leader-frozen,standby-cut-off,both-alone,leader-blips
   [ "$(rounds_of)" = $six ]
-  [[ $(rounds_of --request true) == "no fault,dead-process,"*",start-alone,$six" ]]
+  [[ $(rounds_of --request true --always true) == "no fault,dead-process,"*",start-alone,$six" ]]
   [ "$(rounds_of --request true --kinds both-alone,Both-Alone)" = both-alone ]
   [ "$(rounds_of --kinds leader-blips,dead-host)" = 'no fault,dead-host,leader-blips' ]
 }
@@ -145,6 +146,20 @@ END
   holds '[.rounds[] | [.members[], .code]] == [["etcd1", "ok"], ["etcd3", "two-leaders"]]'
   holds 'all(.rounds[]; .members_in_use == ["etcd1", "etcd3"])'
   has_left_nothing
+}
+
+# While a copy is cut off, its check gives up as curl does with --max-time.
+# tier: slow
+test_a_check_that_gives_up_on_a_cut_off_leader_is_no_evidence() {
+  cat >start.sh <<'END'
+while sleep 0.2; do
+  if curl -so /dev/null -m 0.5 etcd1:2379/version; then rm -f "$PLAYDEAD_WORK/hangs"; else touch "$PLAYDEAD_WORK/hangs"; fi
+done &
+exec ./agent.py --ttl 4
+END
+  drill 3 --etcd --leads 'if [ -e "$PLAYDEAD_WORK/hangs" ]; then sleep 1; exit 28; fi; ./is-leader.sh' \
+    --kinds leader-cut-off -- sh start.sh
+  holds '.rounds[0] | .code == "step-down-unseen" and .result == "untested" and (.hint | test("without etcd"))'
 }
 
 # tier: slow

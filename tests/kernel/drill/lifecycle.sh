@@ -14,8 +14,8 @@ test_bad_input_gets_one_line_before_the_client_starts() {
 2|10.0.0.1:7000 --kinds lossy|invalid value
 2|10.0.0.1:7000 --ok (|unclosed group
 2|10.0.0.1:7000 --error=|the pattern is empty
-2|10.0.0.1:7000 --notice-within 11s|must not exceed --down
-2|10.0.0.1:7000 --max-gap 11s|--max-gap must not exceed --down
+2|10.0.0.1:7000 --notice-within 11s --down 10s|must not exceed --down
+2|10.0.0.1:7000 --max-gap 11s --down 10s|--max-gap must not exceed --down
 2|10.0.0.1:7000 --stuck-within 0s|too short
 2|10.0.0.1:7000 --down 0s|too short
 2|10.0.0.1:7000 --delay 1s|add slow to --kinds
@@ -25,7 +25,7 @@ test_bad_input_gets_one_line_before_the_client_starts() {
 2|10.0.0.1:7000 --jobs 2 --netns n3|add --inside
 2|10.0.0.1:7000 --jobs 2 --request true|cannot be used with --request
 2|10.0.0.1:7000 --request localhost:8000|must start with http://
-2|10.0.0.1:7000 --request true --every 10s|shorter than --down
+2|10.0.0.1:7000 --request true --every 20s|shorter than --down
 2|10.0.0.1:7000 --request true --judge lines|cannot be used with
 2|10.0.0.1:7000 --every 1s|--request
 2|10.0.0.1:7000 --user no-such-user|unknown user
@@ -35,7 +35,7 @@ END
   ends 2 playdead drill 10.0.0.1:7000
   ends 2 playdead drill 10.0.0.1:7000 -- ''
   ends 0 playdead drill 10.0.0.1 --kinds power-cycle,dead-host,power-cycle --dry-run -- touch ran
-  says '2       power-cycle 10.0.0.1 for 10.00 s' rebooted '3       dead-host' 'table inet'
+  says '2       power-cycle 10.0.0.1 for 20.00 s' rebooted '3       dead-host' 'table inet'
   [ "$(grep -c '^from ' <<<"$said")" = 3 ]
   [ ! -e ran ]
 }
@@ -108,7 +108,7 @@ test_neither_client_nor_fault_survives_a_signal_or_a_closed_stdout() {
     [ $code = "${signal#*:}" ]
     eventually is_clean $!
   done
-  "$PLAYDEAD" drill 10.0.0.1:7000 --down 1500ms --settle 300ms --kinds dead-process -- \
+  "$PLAYDEAD" drill 10.0.0.1:7000 --down 3s --settle 300ms --kinds dead-process -- \
     sh -c 'trap "echo terminated >&2; exit 1" TERM; sleep 1000 & client 10.0.0.1 & wait' > >(true) 2>&1 &
   wait $!
   eventually is_clean $!
@@ -157,12 +157,12 @@ test_a_user_with_sudo_rights_keeps_their_environment() {
   export MARK=kept
   report='echo "$(id -un) $MARK" >identity; echo banner >/dev/stdout
             exec client 10.0.0.1 --timeout 0.7 2>/dev/stderr'
-  as_tester playdead drill 10.0.0.1:7000 --json --down 2s --settle 300ms --kinds dead-process,power-cycle \
+  as_tester playdead drill 10.0.0.1:7000 --json --down 3s --settle 300ms --kinds dead-process,power-cycle \
     --out record -- sh -c "$report" >drill.json
   each_fault '.result == "passed" and .errors > 0 and .packets[0] > 0'
   [ "$(cat identity)" = "tester kept" ]
   rm identity
-  SUDO_UID=$(id -u tester) drill 0 --down 1500ms --kinds dead-process -- sh -c "$report"
+  SUDO_UID=$(id -u tester) drill 0 --down 3s --kinds dead-process -- sh -c "$report"
   [ "$(cat identity)" = "tester kept" ]
 
   as_tester playdead drill 10.0.0.1:7000 --down 2s --settle 300ms --kinds forgotten -- client 10.0.0.1 &

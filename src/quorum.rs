@@ -42,6 +42,7 @@ pub struct Quorum<'a> {
     kube_namespace: Option<String>,
     checks: Vec<String>,
     timeout: Duration,
+    is_strict: bool,
     /// `source` refers to their descriptors.
     members: PhantomData<&'a Netns>,
 }
@@ -76,7 +77,15 @@ impl<'a> Quorum<'a> {
 
     fn new(source: MemberSource) -> Self {
         let timeout = HEALTH_TIMEOUT;
-        Self { source, kube_context: None, kube_namespace: None, checks: Vec::new(), timeout, members: PhantomData }
+        Self {
+            source,
+            kube_context: None,
+            kube_namespace: None,
+            checks: Vec::new(),
+            timeout,
+            is_strict: false,
+            members: PhantomData,
+        }
     }
 
     /// Overrides the current context for [`of_kube`](Self::of_kube).
@@ -105,23 +114,30 @@ impl<'a> Quorum<'a> {
         Self { timeout, ..self }
     }
 
+    /// Makes [`wait`](Self::wait) wait for all that `playdead quorum --strict` requires. `PLAYDEAD_STRICT=1` in the
+    /// environment has the same effect.
+    #[must_use]
+    pub fn strict(self) -> Self {
+        Self { is_strict: true, ..self }
+    }
+
     /// Checks all members once.
     ///
     /// # Errors
     /// Fails if the options are invalid or the members cannot be looked up. A member that is down is not an error.
     pub fn status(&self) -> Result<QuorumStatus> {
-        Ok(self.poll(None)?)
+        Ok(self.poll(None, |_| true)?)
     }
 
-    /// Blocks until every voter has a quorum. With `PLAYDEAD_STRICT=1` in the environment, it waits for all that
-    /// `playdead quorum --strict` requires.
+    /// Blocks until every voter has a quorum, and etcd has no alarm that makes it reject writes.
     ///
     /// # Errors
     /// Fails like [`status`](Self::status), or if the check cannot detect a quorum. After `limit`, fails with
     /// [`ErrorKind::Failed`](crate::ErrorKind::Failed) and the reason of each member.
     pub fn wait(&self, limit: Duration) -> Result<QuorumStatus> {
-        let status = self.poll(Some(limit))?;
-        if status.snapshot.passes() {
+        let is_strict = strict::read_variable().map_err(anyhow::Error::from)? || self.is_strict;
+        let status = self.poll(Some(limit), |snapshot| snapshot.passes(is_strict))?;
+        if status.snapshot.passes(is_strict) {
             return Ok(status);
         }
         if status.is_healthy() {
@@ -130,9 +146,8 @@ impl<'a> Quorum<'a> {
         Err(anyhow!("not every voter has a quorum after {limit:?}: {status}").into())
     }
 
-    fn poll(&self, wait: Option<Duration>) -> anyhow::Result<QuorumStatus> {
+    fn poll(&self, wait: Option<Duration>, is_done: impl Fn(&Snapshot) -> bool) -> anyhow::Result<QuorumStatus> {
         anyhow::ensure!(self.timeout.as_millis() > 0, Usage("the timeout must be at least 1ms".into()));
-        strict::follow_variable()?;
         let mut source = self.source.clone();
         match (&mut source, self.kube_context.clone(), self.kube_namespace.clone()) {
             (MemberSource::Kube(kube), context, namespace) => {
@@ -144,7 +159,6 @@ impl<'a> Quorum<'a> {
         let (members, mut notes) = source.read(&self.checks)?;
         let cluster = Cluster::new(members, OtherNames::Rejected);
         notes.extend(validate_members(&cluster, wait.is_some())?);
-        let is_done = |snapshot: &Snapshot| wait.is_none() || snapshot.passes();
         let snapshot = poll_health(
             wait.unwrap_or_default(),
             || check_health(Evidence::Active, &cluster, &[], self.timeout),

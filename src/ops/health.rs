@@ -15,7 +15,6 @@ use crate::cluster::{
 };
 use crate::fault::Members;
 use crate::inject::NetnsTarget;
-use crate::strict;
 
 pub(crate) struct HealthWatch(Checker);
 
@@ -96,7 +95,7 @@ pub(crate) struct QuorumReport {
     /// Describes the deadlock of a StatefulSet, if that is why there is no quorum.
     pub(crate) deadlock: Option<String>,
     pub(crate) has_timed_out: bool,
-    /// Empty unless the check is strict.
+    /// Why a strict check fails, or a wait although every voter has a quorum.
     pub(crate) problems: Vec<String>,
 }
 
@@ -104,12 +103,20 @@ impl QuorumReport {
     /// Checks once, or for up to `wait` until the cluster [passes](Snapshot::passes).
     pub(crate) fn poll(
         wait: Option<Duration>,
+        is_strict: bool,
         check: impl FnMut() -> Result<Snapshot>,
         find_deadlock: impl Fn(&Snapshot) -> Option<String>,
     ) -> Result<Self> {
-        let is_done = |snapshot: &Snapshot| wait.is_none() || snapshot.passes();
+        let is_done = |snapshot: &Snapshot| wait.is_none() || snapshot.passes(is_strict);
         let snapshot = poll_health(wait.unwrap_or_default(), check, is_done)?;
-        let problems = if strict::is_on() { snapshot.strict_problems() } else { Vec::new() };
-        Ok(Self { problems, deadlock: find_deadlock(&snapshot), has_timed_out: !is_done(&snapshot), snapshot })
+        let has_timed_out = !is_done(&snapshot);
+        let problems = if is_strict {
+            snapshot.strict_problems()
+        } else if has_timed_out && snapshot.is_healthy() {
+            Vec::from_iter(snapshot.describe_alarms())
+        } else {
+            Vec::new()
+        };
+        Ok(Self { problems, deadlock: find_deadlock(&snapshot), has_timed_out, snapshot })
     }
 }

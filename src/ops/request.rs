@@ -14,7 +14,6 @@ use crate::fault::{
 };
 use crate::inject::PlanOptions;
 use crate::probe::{Keepalive, Options, Request};
-use crate::strict;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -143,9 +142,10 @@ impl ProbeRequest {
         self.peers.is_empty() || !self.fault.is_empty()
     }
 
-    /// A strict probe expects its peers to be alive, unless it has another expectation.
-    pub(crate) fn imply_expectation(&mut self) {
-        if strict::is_on() && !self.verifies_faults() {
+    /// A strict probe expects its peers to be alive, unless it has another expectation. The expectation is all
+    /// that a root session or a remote host needs to know of the strictness.
+    pub(crate) fn imply_expectation(&mut self, is_strict: bool) {
+        if is_strict && !self.verifies_faults() {
             self.expect.get_or_insert(Expect::Alive);
         }
     }

@@ -1,5 +1,6 @@
 //! The faults of a run. This process holds them, so they end with it.
 
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
@@ -31,8 +32,23 @@ pub(crate) struct Faults<'a> {
 struct FaultList {
     active: FaultSet<FaultKey>,
     healed: Vec<Healed>,
-    /// The step whose fault needs no hit.
-    cut_short: Option<String>,
+    /// By the step that has injected the fault.
+    waivers: BTreeMap<String, Waiver>,
+}
+
+/// What a fault does not have to show. The later variant includes the earlier one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Waiver {
+    /// The run itself has ended the fault ahead of its time, or a condition allows zero hits.
+    Hits,
+    /// The user has turned `require-hits` off.
+    HitsAndEarlyEnd,
+}
+
+pub(crate) struct FaultHits {
+    /// The step that has injected the fault.
+    pub(crate) step: String,
+    pub(crate) packets: Packets,
 }
 
 struct Healed {
@@ -139,15 +155,18 @@ impl<'a> Faults<'a> {
     }
 
     /// The hits of the latest fault of this name.
-    pub(crate) fn hits(&self, name: &str) -> Result<Packets> {
+    pub(crate) fn hits(&self, name: &str) -> Result<FaultHits> {
         let state = lock(&self.state);
-        let packets = if let Some((_, handle)) = state.active.iter().find(|(key, _)| key.name == name) {
-            handle.evidence()?.hits()
+        let (key, packets) = if let Some((key, handle)) = state.active.iter().find(|(key, _)| key.name == name) {
+            (key, handle.evidence()?.hits())
         } else {
             let healed = state.healed.iter().rfind(|healed| healed.key.name == name);
-            healed.with_context(|| format!("no fault named {name} has been injected"))?.evidence.hits()
+            let healed = healed.with_context(|| format!("no fault named {name} has been injected"))?;
+            (&healed.key, healed.evidence.hits())
         };
-        packets.with_context(|| format!("cannot read the packet counters of {name}: the fault was removed"))
+        let packets =
+            packets.with_context(|| format!("cannot read the packet counters of {name}: the fault was removed"))?;
+        Ok(FaultHits { step: key.step.clone(), packets })
     }
 
     /// The evidence of the healed faults, in order.
@@ -209,21 +228,32 @@ impl<'a> Faults<'a> {
         self.heal(|_| true)
     }
 
-    /// Exempts the step's fault from needing a hit, because the run itself has ended it ahead of its time.
-    pub(crate) fn mark_cut_short(&self, step: &str) {
-        lock(&self.state).cut_short = Some(step.to_owned());
+    /// Relaxes the verdict on the step's fault.
+    pub(crate) fn waive(&self, step: &str, waiver: Waiver) {
+        let mut state = lock(&self.state);
+        let widest = state.waivers.entry(step.to_owned()).or_insert(waiver);
+        *widest = waiver.max(*widest);
     }
 
-    /// One line for each problem that fails the run.
-    pub(crate) fn failures(&self, require_hits: bool) -> Vec<String> {
+    /// One line for each problem that fails the run. `advice` is for a fault without hits.
+    pub(crate) fn failures(&self, advice: &str) -> Vec<String> {
         let mut lines = Vec::new();
         let state = lock(&self.state);
         for Healed { key, evidence } in &state.healed {
             let verdict = evidence.verdict();
-            let is_exempt = verdict == Verdict::Untested && state.cut_short.as_ref() == Some(&key.step);
-            if verdict.fails(require_hits) && !is_exempt {
-                let problems = evidence.problems(&key.name);
-                lines.extend(problems.iter().map(|problem| format!("step {}: {problem}", key.step)));
+            let is_untested = verdict == Verdict::Untested;
+            let requires_hits = match state.waivers.get(&key.step) {
+                None => true,
+                Some(Waiver::Hits) => !is_untested,
+                Some(Waiver::HitsAndEarlyEnd) => false,
+            };
+            if !verdict.fails(requires_hits) {
+                continue;
+            }
+
+            let advice = if is_untested { format!("; {advice}") } else { String::new() };
+            for problem in evidence.problems(&key.name) {
+                lines.push(format!("step {}: {problem}{advice}", key.step));
             }
         }
         lines

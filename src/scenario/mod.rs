@@ -16,7 +16,7 @@ pub(crate) use context::{Options, ScenarioContext};
 pub(crate) use file::expand::step_seed;
 pub use file::expand::{Plan, PlannedStep, plan};
 pub use file::{Scenario, parse};
-pub(crate) use request::{FaultStep, ProbeStep, StepParser, StepRequest, Then};
+pub(crate) use request::{FaultStep, PartitionStep, ProbeStep, StepParser, StepRequest, Then};
 pub(crate) use run::capture::check as check_capture;
 pub(crate) use run::run;
 pub(crate) use storm::{Storm, StormKind};

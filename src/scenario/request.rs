@@ -17,7 +17,13 @@ pub(crate) struct StepParser {
 #[expect(clippy::large_enum_variant, reason = "a scenario has few steps")]
 pub(crate) enum StepRequest {
     Fault(FaultStep),
-    Partition(PartitionRequest),
+    Partition(PartitionStep),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct PartitionStep {
+    pub(crate) request: PartitionRequest,
+    pub(crate) require_hits: Option<bool>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -28,6 +34,7 @@ pub(crate) struct FaultStep {
     pub(crate) selectors: Vec<TargetSelector>,
     /// The seed for choosing `a-follower`.
     pub(crate) seed: u64,
+    pub(crate) require_hits: Option<bool>,
 }
 
 /// How the real process is stopped once `hush` is active.
@@ -48,14 +55,22 @@ impl StepRequest {
     pub(super) fn name(&self) -> Option<&Name> {
         match self {
             Self::Fault(step) => step.request.name.as_ref(),
-            Self::Partition(request) => request.name.as_ref(),
+            Self::Partition(step) => step.request.name.as_ref(),
         }
     }
 
     pub(super) fn replaces(&self) -> bool {
         match self {
             Self::Fault(step) => step.request.replace,
-            Self::Partition(request) => request.overrides.replace,
+            Self::Partition(step) => step.request.overrides.replace,
+        }
+    }
+
+    /// The step's own `--require-hits` or `--no-require-hits`.
+    pub(super) fn require_hits(&self) -> Option<bool> {
+        match self {
+            Self::Fault(step) => step.require_hits,
+            Self::Partition(step) => step.require_hits,
         }
     }
 

@@ -153,7 +153,7 @@ impl Session {
                     if operation.names_fault() { self.target_of_fault(selector) } else { self.target(selector) }?;
                 operation.run(&mut self.faults, target, key, self.is_strict)?
             }
-            Request::Quorum {} => json!(quorum::run(request, selector, None)?),
+            Request::Quorum {} => json!(quorum::run(request, selector, None, self.is_strict)?),
             Request::Delegate {} => {
                 self.channel.send_remedies();
                 let call = parse(request.remove("call").unwrap_or_default())?;

@@ -98,7 +98,7 @@ impl Operation {
                 (probe::render_verdicts(&report), report.errors)
             }
             Self::Probe(mut request) => {
-                request.imply_expectation();
+                request.imply_expectation(is_strict);
                 (probe::render(&request, &ops::probe(Targets::Local(vec![target.opened?]), &request)?), Vec::new())
             }
         };

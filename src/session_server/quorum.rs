@@ -69,6 +69,7 @@ pub(super) fn run(
     request: Map<String, Value>,
     observer: Option<NetnsSelector>,
     root: Option<&Arc<RootSession>>,
+    is_strict: bool,
 ) -> Result<Rendered> {
     let Query { cluster, mut notes, wait, timeout } = Query::read(request, root.is_some() || is_trusted())?;
     let cluster = Arc::new(cluster);
@@ -88,7 +89,8 @@ pub(super) fn run(
         timeout: timeout.map_or(HEALTH_TIMEOUT, |limit| limit.0),
     })?;
     notes.extend(member_notes);
-    let report = QuorumReport::poll(wait, || watch.check(), |snapshot| stateful_set_deadlock(&cluster, snapshot))?;
+    let report =
+        QuorumReport::poll(wait, is_strict, || watch.check(), |snapshot| stateful_set_deadlock(&cluster, snapshot))?;
     Ok(Rendered { notes, ..render::quorum::render(&report) })
 }
 

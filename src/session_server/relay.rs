@@ -49,7 +49,7 @@ fn handle(
     }
     if let Some(Request::Quorum {}) = kind {
         let observer = take_selector(&mut request)?;
-        return Ok(json!(quorum::run(request, observer, Some(root))?));
+        return Ok(json!(quorum::run(request, observer, Some(root), *is_strict)?));
     }
     let reply = root.call(&request)?;
     // This process judges `quorum` itself.

@@ -37,13 +37,14 @@ impl Scenario {
         let background = format!("99999.{}", victim.as_raw());
         let file = std::env::temp_dir().join(format!("playdead-{name}-scenario.toml"));
         let text = format!(
-            "telemetry.on = false\n\
+            "telemetry.on = false\nrequire-hits = false\n\
              [nodes.a]\nnetns = \"{name}\"\naddresses = [\"10.99.0.1\"]\n\
+             check.command = \"! grep -q State:.T /proc/{victim}/status\"\n\
              [nodes.a.commands]\npause = \"sleep 0.03; kill -STOP {victim}\"\nresume = \"kill -CONT {victim}\"\n\
              [[steps]]\nfault = \"dead-host 10.99.0.2 --node a --name dead\"\n\
              [[steps]]\nflap = \"dead-host 10.99.0.3 --up 20ms --down 20ms --node a --name comes\"\n\
              [[steps]]\npause = \"a\"\n\
-             [[steps]]\nrun = {{ command = \"sleep {background}\", background = true }}\n\
+             [[steps]]\nrun = {{ command = \"sleep {background}\", background = true, keeps-running = true }}\n\
              [[steps]]\nresume = \"a\"\n\
              [[steps]]\npause = \"a\"\n\
              [[steps]]\nheal = \"all\"\n"

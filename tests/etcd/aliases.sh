@@ -25,6 +25,7 @@ test_the_sides_of_a_partition_are_its_members_and_only_voters_decide_their_size(
   # The minority is the larger group: two voters, the learner and the client.
   cat - nodes.toml >sides.toml <<'END'
 telemetry.on = false
+require-hits = false
 steps = [
   { partition = "n1,n2,n6,app n3,n4,n5 --name cut" },
   { wait = { quorum = "majority", no-quorum = "minority", leader = "majority", not-leader = "minority" } },
@@ -135,7 +136,7 @@ test_followers_are_all_other_voters_and_keep_their_nodes_while_they_are_disrupte
 
   for i in 1 2 3; do echo "nodes.n$i = { via = 'ip netns exec n$i', check = 'etcd' }"; done >nodes.toml
   steady
-  ends 0 scenario 'partition = "--isolate followers"' 'expect = { not-able = "minority", live = "majority", within = "20s" }'
+  ends 0 scenario 'partition = "--isolate followers --no-require-hits"' 'expect = { not-able = "minority", live = "majority", within = "20s" }'
   says "majority = ${others/ /, }" "minority = $(leader)"
 
   for claim in 'leader = "leader"' 'not-leader = "followers"' 'not-leader = "a-follower"'; do
@@ -164,14 +165,14 @@ test_nodes_hosts_and_picked_words_keep_these_names() {
   printf '10.0.0.%s\n' '71 followers' '72 minority' >/etc/netns/n4/hosts
   ends 0 playdead dead-host followers --node app --nodes nodes.toml --dry-run
   says 10.0.0.71
-  ends 0 scenario 'fault = "dead-host followers minority --node app"'
+  ends 0 scenario 'fault = "dead-host followers minority --node app --no-require-hits"'
   says "minority resolves as a host name"
   ends 0 playdead run scenario.toml --dry-run
   says 10.0.0.71 10.0.0.72
   rm -r /etc/netns/n4
 
   ends 0 scenario 'repeat = { times = 6, steps = [{ pick = { as = "how", of = ["majority", "halves"] } },
-  { partition = "--split {{how}}", for = "1ms" }] }'
+  { partition = "--split {{how}} --no-require-hits", for = "1ms" }] }'
   says "partition --split majority" "partition --split halves"
 
   nodes 3

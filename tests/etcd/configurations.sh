@@ -117,7 +117,7 @@ test_a_running_member_stops_counting_when_it_is_removed() {
   for i in 1 2 3; do start_etcd $i 3 --strict-reconfig-check=false; done
   becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
   ends 0 scenario 'wait.steady = "1ms"' 'partition = "--isolate n3"' 'wait.quorum = ["n1", "n2"]' \
-    "wait.command = \"$(print_removal_of_m3)\"" 'wait.steady = "100ms"' 'expect.live = "n3"'
+    "wait.command = \"$(print_removal_of_m3)\"" 'wait = { steady = "100ms", no-quorum = "n3" }' 'expect.live = "n3"'
 }
 
 # tier: slow

@@ -167,9 +167,9 @@ steps = [
   { fault = "dead-host etcd1 --node agent --name one" },
   { probe = "etcd1:2379 --node agent --only connect --timeout 100ms" },
   { heal = "one" },
-  { run = { command = "sleep infinity", background = true } },
+  { run = { command = "sleep infinity", background = true, keeps-running = true } },
   { pause = "etcd3", for = "1ms" },
-  { flap = "dead-host etcd1 --node agent --down 500ms --up 10ms --cycles 1" },
+  { flap = "dead-host etcd1 --node agent --down 500ms --up 10ms --cycles 1 --no-require-hits" },
 ]
 END
   recorded run-and-storm run scenario.toml &&

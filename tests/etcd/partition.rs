@@ -153,7 +153,7 @@ fn what_replaces_a_part_of_a_partition_replaces_all_of_it() {
     lab.done("partition --lab LAB etcd1 etcd2 --one-way --replace --name last");
     assert_eq!(["etcd2", "etcd3"].map(|node| lab.listed(node)), ["", ""]);
     heal(&lab, "last");
-    let played = lab.run(&format!("run {} --lab LAB --privileged", play(" --name a", " --name b")));
+    let played = lab.run(&format!("run {} --lab LAB --privileged --no-require-hits", play(" --name a", " --name b")));
     assert!(played.status.success(), "{played:?}");
 }
 

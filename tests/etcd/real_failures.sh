@@ -33,7 +33,7 @@ test_a_member_that_never_had_a_quorum_does_not_prove_a_partition() {
   becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
   ip link set p3 down
   eventually ip netns exec n3 sh -c "curl -s 127.0.0.1:2379/metrics | grep -x 'etcd_server_has_leader 0'"
-  harmless='fault = "dead-host 10.0.0.99 --node n3"'
+  harmless='fault = "dead-host 10.0.0.99 --node n3 --no-require-hits"'
   ends 3 scenario "$harmless" 'expect.no-quorum = "n3"'
   says "n3 has been without a quorum since before the run"
   ends 0 scenario 'expect.no-quorum = "n3"' "$harmless" 'expect.no-quorum = "n3"'

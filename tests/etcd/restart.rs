@@ -90,7 +90,6 @@ fn a_member_that_starts_slowly_runs_when_its_deadlock_is_reported() {
     // The second kill fails if the member is down. With an hour to become ready, only an early report ends the step.
     let text = format!(
         r#"
-        strict = true
         [nodes.etcd1]
         node = "etcd1"
         commands.kill = "{playdead} lab kill LAB/etcd1"
@@ -129,9 +128,9 @@ fn a_member_that_never_starts_is_no_deadlock() {
 }
 
 #[testkit::slow_test]
-fn only_a_strict_deadlock_needs_a_port_that_shows_the_start() {
+fn a_deadlock_needs_a_port_that_shows_the_start() {
     let lab = Lab::up(3);
-    let run = |flags: &str| {
+    let (code, said) = {
         let mut text = String::new();
         for name in ["etcd1", "etcd2", "etcd3"] {
             let has_quorum = lab.file(&format!("{name}-has-quorum"), "");
@@ -142,17 +141,11 @@ fn only_a_strict_deadlock_needs_a_port_that_shows_the_start() {
         }
         text += "[[steps]]\nkill = \"all\"\n[[steps]]\n\
                  restart = { nodes = \"all\", ready = \"quorum\", deadlock = true, within = \"500ms\" }\n";
-        let output = lab.run(&format!("run {} --lab LAB {flags}", lab.file("no-port.toml", &text)));
+        let output = lab.run(&format!("run {} --lab LAB", lab.file("no-port.toml", &text)));
         (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
     };
-
-    let (code, said) = run("--strict");
     assert_eq!(code, Some(3), "{said}");
     assert!(said.contains("cannot confirm that on-etcd1 is running") && said.contains("`peer-port`"), "{said}");
-
-    let (code, said) = run("");
-    assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("cannot tell whether on-etcd1 is running"), "{said}");
 }
 
 #[testkit::slow_test]

@@ -194,12 +194,32 @@ fn a_full_disk_under_the_record_is_nothing_to_a_command() {
 }
 
 #[test]
-fn a_fault_that_hits_nothing_is_told_and_fails_where_hits_are_required() {
+fn a_fault_that_hits_nothing_fails_unless_hits_are_not_required() {
     let lab = Lab::up(1);
     let steps = "[[steps]]\nfault = \"dead-process 192.0.2.1:1 --node agent --name idle\"\n[[steps]]\nheal = \"idle\"";
-    let events = Play::new(&lab, "told", steps).ends_with(0);
+    let events = Play::new(&lab, "told", &format!("require-hits = false\n{steps}")).ends_with(0);
     assert!(of(&events, "note").iter().any(|note| note["text"] == "idle matched no packets"));
-    Play::new(&lab, "required", &format!("require-hits = true\n{steps}")).ends_with(3);
+    Play::new(&lab, "required", steps).ends_with(3);
+}
+
+#[test]
+fn a_command_for_the_lab_fails_on_a_host_without_a_route() {
+    let lab = Lab::up(1);
+    let env = "env.ETCDCTL_ENDPOINTS = \"etcd1:2379\"";
+    for (index, (step, code)) in [
+        (r#"expect = { command = "false etcd1:2379", exit = 1 }"#, 3),
+        (r#"run.command = "! false 10.77.0.11:2379""#, 3),
+        (r#"run = { command = "sleep 987 # etcdctl watch k", background = true, keeps-running = true }"#, 3),
+        (r#"expect = { command = "false etcd1:2379", exit = 1, node = "agent" }"#, 0),
+        (r#"expect = { command = "false etcd1.log", exit = 1 }"#, 0),
+        (r#"run.command = "echo etcd1:2379""#, 0),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let events = Play::new(&lab, &format!("route{index}"), &format!("{env}\n[[steps]]\n{step}")).ends_with(code);
+        assert_eq!(of(&events, "finish")[0].to_string().contains("no route to etcd1"), code == 3, "{step}");
+    }
 }
 
 #[test]
@@ -379,7 +399,7 @@ fn what_cannot_be_put_right_is_named_and_a_second_signal_gives_it_up() {
     let lab = Lab::up(1);
     let nodes: String = ["a", "b"]
         .map(|name| {
-            format!("[nodes.{name}]\nnetns = \"LAB-agent\"\ncommands = {{ kill = \"true\", start = \"sleep 1001\" }}\n")
+            format!("[nodes.{name}]\nnetns = \"LAB-agent\"\ncheck.command = \"test ! -e {name}.off\"\ncommands = {{ kill = \"touch {name}.off\", start = \"sleep 1001\" }}\n")
         })
         .concat();
     let text = format!("{nodes}[[steps]]\nkill = [\"a\", \"b\"]\n[[steps]]\nsleep = \"60s\"\n");
@@ -435,9 +455,9 @@ fn a_signal_in_the_middle_of_a_look_or_a_command_is_no_result_of_it() {
 }
 
 #[test]
-fn what_an_earlier_run_or_anybody_left_is_put_right_before() {
+fn a_lab_is_repaired_before_the_run() {
     let lab = Lab::up(1);
-    lab.done("--node LAB/agent dead-host etcd1");
+    lab.done("--node LAB/agent dead-host 192.0.2.1");
     lab.done("lab pause --lab LAB etcd1");
     lab.done("lab unplug --lab LAB agent");
     let text = "[[steps]]\nwait = { quorum = \"all\", from = \"agent\", within = \"60s\" }";
@@ -553,7 +573,7 @@ fn a_flap_goes_on_while_the_scenario_does_and_each_edge_is_in_the_record() {
         [[steps]]
         heal = "shaky"
         [[steps]]
-        flap = "dead-host etcd1 --node agent --up 50ms --down 1s --cycles 3 --name short"
+        flap = "dead-host etcd1 --node agent --up 50ms --down 1s --cycles 3 --name short --no-require-hits"
         [[steps]]
         wait = { command = "grep -q '\"over\"' flap/events.jsonl", within = "60s" }
         [[steps]]

@@ -19,7 +19,7 @@ fn a_storm_has_the_faults_of_its_seed_and_a_quiet_end() {
     let lab = Lab::up(3);
     let (check, record) = (lab.file("check", CHECK), lab.file("record", ""));
     std::fs::remove_file(&record).unwrap();
-    let options = "--lab LAB --kinds dead-host,partition,kill,pause --every 600ms --for 6s --seed 7";
+    let options = "--lab LAB --kinds dead-host,partition,kill,pause --every 600ms --for 6s --seed 7 --no-require-hits";
     let plan = || {
         let text = lab.done(&format!("storm {options} --dry-run"));
         text.lines().filter(|line| line.starts_with("  at")).map(|line| line.to_owned() + "\n").collect::<String>()
@@ -50,7 +50,7 @@ fn a_storm_ends_with_its_command() {
     let command = lab.file("command", UNTIL_FIRST_FAULT_ENDS);
     let record = lab.file("record", "");
     std::fs::remove_file(&record).unwrap();
-    let options = format!("--lab LAB --every 500ms --for 10m --quiet-end 10m --out {record}");
+    let options = format!("--lab LAB --every 500ms --for 10m --quiet-end 10m --no-require-hits --out {record}");
     let output = lab.run(&format!("storm {options} -- sh {command} {record}"));
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && said.contains("seed"), "{said}");

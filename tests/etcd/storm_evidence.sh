@@ -10,7 +10,7 @@ storm() {
 }
 
 # tier: slow
-test_require_hits_needs_a_route_from_the_command_to_the_lab() {
+test_a_storm_needs_a_route_from_the_command_to_the_lab() {
   mount -t tmpfs tmpfs /etc/netns
   mount -t tmpfs tmpfs /var/lib/playdead
   hosts 1
@@ -18,20 +18,20 @@ test_require_hits_needs_a_route_from_the_command_to_the_lab() {
   playdead lab up
   # COMMAND must exit before the second fault, which would end too early to match a heartbeat.
   every=8s
-  options="--quiet-end 60s --require-hits"
+  options="--quiet-end 60s"
   no_route="FAILED COMMAND had no route to etcd1, etcd2, etcd3 during the faults, so it was not tested"
 
   ends 3 storm $options -- sh -c "$until_healed"
   says "$no_route" "--node agent"
   [[ $said != *"matched no packets"* ]]
-  ends 3 storm --quiet-end 60s --strict -- sh -c "$until_healed"
+  ends 3 storm --quiet-end 60s --strict --no-require-hits -- sh -c "$until_healed"
   says "$no_route"
   ends 7 storm $options -- sh -c "playdead lab exec agent -- true; $until_healed; exit 7"
   says "$no_route"
 
   ends 0 storm $options --node agent -- sh -c "$until_healed"
   ends 0 storm $options -- sh -c "playdead lab exec agent -- sh -c '$until_healed'; true"
-  ends 0 storm --quiet-end 60s -- sh -c "$until_healed"
+  ends 0 storm --quiet-end 60s --no-require-hits -- sh -c "$until_healed"
 }
 
 # runs_out_of_space ALARM [ETCD FLAG...]
@@ -49,7 +49,7 @@ runs_out_of_space() {
   # An alarm does not affect the quorum.
   becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
   jq -e --arg alarm "$1" '.views[0].alarms == [$alarm]' /run/health.json
-  ends 0 playdead quorum etcd://10.0.0.1:2379 --wait 60s
+  ends 3 playdead quorum etcd://10.0.0.1:2379 --wait 1s
   says "the cluster rejects writes (alarm $1)"
 }
 

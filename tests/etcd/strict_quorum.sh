@@ -56,6 +56,10 @@ test_an_alarm_fails() {
   is_full() { { head -c 300000 /dev/zero | etcdctl --endpoints 10.0.0.1:2379 put k 2>&1 || true; } | grep 'space exceeded'; }
   eventually is_full
   fails_only_if_strict 'alarm NOSPACE'
+  ends 3 quorum --wait 1s --timeout 10s
+  says 'timed out: the cluster rejects writes (alarm NOSPACE)'
+  session_code() { playdead session <<<"{\"do\": \"quorum\", \"nodes\": \"nodes.toml\"$1}" | jq .ok.code; }
+  [ "$(session_code '')/$(session_code ', "wait": "1s"')" = 0/3 ]
   ends 3 playdead quorum etcd://10.0.0.1:2379 --strict --json
   jq -e '.problems == ["the cluster rejects writes (alarm NOSPACE)"]' <<<"$said"
 }

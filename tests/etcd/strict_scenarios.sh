@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The conditions of a strict scenario do not overlook an alarm or a removed member.
+# The conditions of a scenario do not overlook an alarm or a removed member.
 
 source "$TESTS/kit/src/cluster.sh"
 
@@ -14,13 +14,12 @@ END
   nodes 1 'check = "etcd", commands = { start = "sh start", kill = "kill -KILL $(cat /run/n1.pid)" }'
   restart='restart = { nodes = "n1", ready = "quorum", within = "10s" }'
   steps=('expect.quorum = "n1"' 'expect = { quorum = "all", stays = "100ms" }' 'expect = { steady = "1ms", within = "3s" }')
-  PLAYDEAD_STRICT=1 ends 0 scenario "$restart" "${steps[@]}"
+  ends 0 scenario "$restart" "${steps[@]}"
 
   while head -c 300000 /dev/zero | etcdctl --endpoints 10.0.0.1:2379 put k; do :; done
-  ends 0 scenario "${steps[@]}" "$restart"
-  ends 3 playdead run scenario.toml --privileged --strict
+  ends 3 scenario "${steps[@]}" "$restart"
   [ "$(grep -c '^FAILED step.*rejects writes (alarm NOSPACE)' <<<"$said")" = 4 ] || fail "$said"
-  PLAYDEAD_STRICT=1 ends 0 scenario 'expect.live = "all"'
+  ends 0 scenario 'expect.live = "all"'
   signal KILL 1
 }
 
@@ -30,15 +29,13 @@ test_a_node_that_is_not_in_the_member_list_must_be_expected() {
   nodes 3 'check = "etcd"'
   for i in 1 2; do start_etcd $i 2; done
   becomes "n1:yes/yes n2:yes/yes"
-  ends 0 scenario 'expect.quorum = "all"' 'wait = { steady = "1ms", within = "3s" }'
-  ends 3 playdead run scenario.toml --strict
+  ends 3 scenario 'expect.quorum = "all"' 'wait = { steady = "1ms", within = "3s" }'
   [ "$(grep -c '^FAILED step.*n3 is not in the member list' <<<"$said")" = 2 ] || fail "$said"
-  PLAYDEAD_STRICT=1 ends 0 scenario 'wait.quorum = "n1,n2"' 'wait = { steady = "1ms", no-quorum = "n3" }'
+  ends 0 scenario 'wait.quorum = "n1,n2"' 'wait = { steady = "1ms", no-quorum = "n3" }'
 
   storm=(playdead storm --nodes nodes.toml --kinds dead-host --every 2s --for 3s --seed 1)
-  ends 0 "${storm[@]}"
-  ends 3 "${storm[@]}" --strict --quiet-end 8s
+  ends 3 "${storm[@]}" --quiet-end 8s
   says "n3 is not in the member list"
   sed -i '/n3/s/check/voter = false, check/' nodes.toml
-  PLAYDEAD_STRICT=1 ends 0 scenario 'wait.steady = "1ms"'
+  ends 0 scenario 'wait.steady = "1ms"'
 }

@@ -12,6 +12,7 @@ run() {
   rm -rf out
   {
     echo "telemetry = { $1 }"
+    echo "require-hits = false"
     echo "steps = ["
     printf '{ %s },\n' "${@:2}"
     echo "]"

@@ -33,8 +33,8 @@ done
 END
 
 isolate_member_of_watch() {
-  scenario 'run = { background = true, command = "sh writer" }' \
-    "name = 'watch', run = { background = true, node = 'app', command = '/usr/bin/python3 watch.py $*' }" \
+  scenario 'run = { background = true, keeps-running = true, command = "sh writer" }' \
+    "name = 'watch', run = { background = true, keeps-running = true, node = 'app', command = '/usr/bin/python3 watch.py $*' }" \
     'pick = { as = "member", used-by = "watch" }' 'partition = "--isolate {{member}}"' \
     'expect = { command = "rm event", stays = "7s", max-gap = "6s" }' \
     'wait = { quorum = "majority", no-quorum = "minority", stays = "1s" }' \

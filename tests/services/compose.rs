@@ -267,7 +267,11 @@ fn a_storm_kills_and_pauses_any_project_and_restores_it() {
     project.ends("storm PROJECT --kinds dead-process --for 9s --dry-run", 0, &["client has no known port", ":6379"]);
     project.ends("storm PROJECT --kinds kill,pause --every 1s --for 4s --quiet-end 60s", 0, &["to be running"]);
     let checks = "--check db=tcp:6379 --check web=tcp:6379";
-    project.ends(&format!("storm PROJECT {checks} --every 1s --for 3s --quiet-end 60s"), 0, &["a steady cluster"]);
+    project.ends(
+        &format!("storm PROJECT {checks} --every 1s --for 3s --quiet-end 60s --no-require-hits"),
+        0,
+        &["a steady cluster"],
+    );
 
     // The restart policy does not revive `web`, and the sidecar follows `db` into its new namespace.
     let steps = "steps = [
@@ -276,7 +280,7 @@ fn a_storm_kills_and_pauses_any_project_and_restores_it() {
         { expect.not-live = ['web', 'db'] },
         { start = 'db' },
         { pause = 'client' },
-        { fault = 'dead-host --node db' },
+        { fault = 'dead-host --node db --no-require-hits' },
         { run.command = 'docker ps --filter status=paused | grep client' },
     ]";
     project.ends(&format!("run {} PROJECT {checks}", machine.file("kill.toml", steps)), 0, &[]);

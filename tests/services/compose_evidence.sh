@@ -96,7 +96,7 @@ END
   ends 0 playdead quorum --compose . --wait 120s
   says z1 z2 z3
   ends 0 steps "" 'wait = { quorum = "all", able = "all", within = "60s" }' \
-    'fault = "dead-process z2 --node z2 --allow-host-network --name z2"' 'expect = { not-live = "z2", live = ["z1", "z3"] }' \
+    'fault = "dead-process z2 --node z2 --allow-host-network --name z2 --no-require-hits"' 'expect = { not-live = "z2", live = ["z1", "z3"] }' \
     'heal = "z2"' "run.command = 'kill -KILL $(server_process z3)'" 'wait = { not-live = "z3", within = "60s" }'
   # The default port is that of another member.
   becomes "^z1:yes/yes z2:yes/yes z3:unknown/unknown" --compose .
@@ -111,7 +111,7 @@ END
     --initial-cluster e1=http://127.0.0.1:12380,e2=http://127.0.0.1:22380,e3=http://127.0.0.1:32380' }"
   done | project app
   ends 0 steps "" 'wait = { quorum = "all", able = "all", within = "60s" }' \
-    'fault = "dead-process e2 --node e2 --allow-host-network --name e2"' 'expect = { not-live = "e2", live = ["e1", "e3"] }' \
+    'fault = "dead-process e2 --node e2 --allow-host-network --name e2 --no-require-hits"' 'expect = { not-live = "e2", live = ["e1", "e3"] }' \
     'heal = "e2"' 'wait = { quorum = "all", within = "60s" }' 'fault = "partition --isolate e1 --allow-host-network"' \
     'wait = { no-quorum = "e1", quorum = ["e2", "e3"], within = "60s" }'
 }

@@ -77,13 +77,15 @@ fn no_entry_point_writes_into_the_host_through_a_container_unless_allowed() {
     machine.start("docker", "whole", "--network host", "sleep infinity");
     let whole = "nodes.whole = { container = 'whole', check.command = 'true' }\n";
     let nodes = machine.file("nodes.toml", whole);
-    let scenario =
-        machine.file("run.toml", &format!("{whole}steps = [{{ fault = 'dead-host 192.0.2.1 --node whole' }}]"));
+    let scenario = machine.file(
+        "run.toml",
+        &format!("{whole}require-hits = false\nsteps = [{{ fault = 'dead-host 192.0.2.1 --node whole' }}]"),
+    );
     let via = format!("via = 'ip netns exec client env PATH={}'", program().trim_end_matches("playdead"));
     let mixed = machine.file("mixed.toml", &format!("{whole}nodes.far.{via}"));
     for line in [
         format!("run {scenario}"),
-        format!("storm --nodes {nodes} --every 500ms --for 2s"),
+        format!("storm --nodes {nodes} --every 500ms --for 2s --no-require-hits"),
         format!("dead-host 192.0.2.1 --nodes {mixed} --node whole --node far --for 1s"),
         format!("partition whole far --nodes {mixed} --for 1s"),
     ] {

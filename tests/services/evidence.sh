@@ -17,7 +17,7 @@ test_a_nodes_file_without_ports_follows_the_server_and_isolates_its_replicas() {
   nodes 6
   sed -i '3,5s/ }/, check = "redis-sentinel" }/' nodes.toml
   becomes "^n3:yes/yes n4:yes/yes n5:yes/yes leader:n1"
-  ends 0 scenario 'expect.able = "all"' 'fault = "partition --isolate leader --name cut"' \
+  ends 0 scenario 'expect.able = "all"' 'fault = "partition --isolate leader --name cut --no-require-hits"' \
     'run = { node = "n6", command = "redis-cli -h 10.0.0.1 ping" }' \
     'run = { node = "n2", command = "! ping -c1 -W0.2 10.0.0.1" }'
   says "sides: n1 | n2, n3, n4, n5; connected to both sides: n6"

@@ -458,7 +458,8 @@ fn scenario(hosts: &Hosts, steps: &str) -> String {
     let on_c = "ip -o addr show eth0 | grep -q 10.97.0.3";
     let node = |host: &str| format!("[nodes.{host}]\nvia = \"ssh -F CONFIG root@{host}\"\n");
     let commands = format!(
-        "[nodes.c.commands]\nkill = \"{on_c} && touch {flag}\"\nstart = \"test $PLAYDEAD_NODE = c && rm -f {flag}\"\n"
+        "check.command = \"test ! -e {flag}\"\n\
+         [nodes.c.commands]\nkill = \"{on_c} && touch {flag}\"\nstart = \"test $PLAYDEAD_NODE = c && rm -f {flag}\"\n"
     );
     let text = format!("seed = 1\n{}{commands}{steps}", THREE.map(node).concat());
     hosts.write("scenario.toml", &text.replace("FLAG", &flag))
@@ -470,7 +471,7 @@ const CONNECT: &str = "bash -c '</dev/tcp/10.97.0.3/7000'";
 fn a_scenario_is_played_on_other_hosts() {
     let hosts = Hosts::up();
     let _listening = hosts.listen(&THREE);
-    hosts.done("x", &format!("--netns {} dead-host 10.97.0.3 --name before", hosts.ns("a")));
+    hosts.done("x", &format!("--netns {} dead-host 192.0.2.1 --name before", hosts.ns("a")));
     let steps = format!(
         "
 [[steps]]
@@ -507,11 +508,13 @@ expect = {{ command = \"timeout 1 {CONNECT}\", node = \"b\", exit = 124 }}
     let record = hosts.path("record");
     let played = hosts.run("x", &format!("run {file} --out {record}"));
     assert!(played.status.success(), "{} {}", String::from_utf8_lossy(&played.stdout), stderr_of(&played));
+    assert_ne!(hosts.listed("a"), "", "the other job's fault is gone");
+    hosts.done("x", &format!("--netns {} heal before --no-require-hits", hosts.ns("a")));
     assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""]);
     assert!(!std::path::Path::new(&hosts.path("dead")).exists(), "not started again");
     assert!(!hosts.has_process("b", "sleep 4321"), "left in the background");
     let events = std::fs::read_to_string(format!("{record}/events.jsonl")).unwrap();
-    assert!(events.contains("healed before on a") && events.contains("drops packets from a, b"), "{events}");
+    assert!(events.contains("before is active on a") && events.contains("drops packets from a, b"), "{events}");
     assert!(events.contains("applied within"), "{events}");
 }
 

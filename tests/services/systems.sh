@@ -259,7 +259,7 @@ test_a_patroni_replica_must_replicate() {
   eventually fails_with "the replica does not stream"
   playdead heal --no-require-hits --nodes nodes.toml
   is_healthy
-  ends 0 scenario "fault = 'dead-process $primary:5432 --node $replica'" "wait.no-quorum = '$replica'"
+  ends 0 scenario "fault = 'dead-process $primary:5432 --node $replica --no-require-hits'" "wait.no-quorum = '$replica'"
   is_healthy
 
   # Without a timeout, the primary keeps reporting a stream to a receiver that has stopped.

@@ -23,6 +23,8 @@ pub(crate) struct QuorumArgs {
     #[arg(value_parser = ListParser(parse_peers))]
     pub(crate) endpoints: Vec<List<PeerSpec>>,
     /// Wait until every voter has a quorum; exit with 3 on timeout.
+    ///
+    /// Also waits while etcd rejects writes because of an alarm, such as NOSPACE.
     #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "watch")]
     pub(crate) wait: Option<Duration>,
     /// Refresh every second until interrupted.

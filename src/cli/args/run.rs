@@ -6,10 +6,20 @@ use clap::Args;
 
 use super::check::CheckArgs;
 use super::common::{ADVANCED, TlsArgs};
+use super::hits::HitArgs;
 use super::kube::KubeArgs;
 use super::lab::lab_name;
+use super::strict;
+
+const NO_HITS_HELP: &str = "Do not fail if a network fault had no hits or ended early";
+const NO_HITS_LONG_HELP: &str = "Do not fail if a network fault had no hits or ended early
+
+By default, the run then exits with 3. Hits are the traffic of programs, including the members' heartbeats (see \
+docs/understand/verdicts.md). This option also allows a command without a route to the lab. It overrides `require-hits` \
+in a scenario file, but not the option of a step.";
 
 #[derive(Debug, Clone, Args)]
+#[command(mut_args(strict::described(strict::RUN)))]
 pub(crate) struct RunArgs {
     /// Scenario in TOML format (see docs/look-up/scenario-file.md).
     #[arg(value_name = "FILE")]
@@ -21,6 +31,8 @@ pub(crate) struct RunArgs {
 // The options that `run` and `storm` share.
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
+#[command(mut_arg("no_require_hits", |arg| arg.help(NO_HITS_HELP).long_help(NO_HITS_LONG_HELP)))]
+#[command(mut_arg("require_hits", |arg| arg.help("Override --no-require-hits, or `require-hits = false` in a scenario")))]
 pub(crate) struct PlayArgs {
     /// Save a record of the run in this new or empty directory.
     #[arg(long, value_name = "DIR")]
@@ -46,6 +58,8 @@ pub(crate) struct PlayArgs {
     /// Print the planned steps and rules without running them.
     #[arg(long)]
     pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) hits: HitArgs,
     /// Run commands with playdead's privileges.
     ///
     /// By default, commands run as the user who invoked sudo, without capabilities. The `commands` of a node, such as

@@ -8,15 +8,17 @@ use clap::builder::EnumValueParser;
 
 use super::list::Trimmed;
 use super::run::PlayArgs;
+use super::strict;
 use crate::fault::time::duration;
 use crate::scenario::StormKind;
 
 #[derive(Debug, Clone, Args)]
+#[command(mut_args(strict::described(strict::STORM)))]
 pub(crate) struct StormArgs {
     /// Command to run during the storm (after --).
     ///
     /// If COMMAND fails, playdead passes on its exit code. If it succeeds before one fault has lasted as planned,
-    /// playdead exits with 3.
+    /// playdead exits with 3. In a lab, so it does if COMMAND has no route to the members.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
     /// How long to inject faults.
@@ -48,14 +50,6 @@ pub(crate) struct StormArgs {
     /// storm fails.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     pub(crate) quiet_end: Duration,
-    /// Exit with 3 if a network fault affected no program or leaked.
-    ///
-    /// Hits are the traffic of programs, including the members' heartbeats (see docs/understand/verdicts.md). A leak is
-    /// traffic that passed despite the fault. A fault that ended early also fails. The kinds kill and pause need no
-    /// hits, nor does a fault that COMMAND's exit cuts short. In a lab, COMMAND must also have a route to the members.
-    /// If COMMAND fails, its exit code takes precedence.
-    #[arg(long)]
-    pub(crate) require_hits: bool,
     /// Run COMMAND in this node's network namespace.
     #[arg(long, value_name = "NODE", requires = "command")]
     pub(crate) node: Option<String>,

@@ -19,9 +19,19 @@ pub(super) const QUORUM: &str = "Exit with 3 unless every member is healthy
 Fails on any \"no\" or \"unknown\" (except a non-voter's unknown quorum), an alarm, a node that is not in the member \
 list, or disagreement on the leader. --wait waits until none is left.";
 
-pub(super) const PROBE: &str = "Fail unless PEER is alive, or every fault is verified
+pub(super) const PROBE: &str = "Exit with 3 unless PEER is alive
 
-With PEER, --expect defaults to alive. Without PEER, exits with 3 if a fault cannot be verified.";
+--expect defaults to alive, and a COMMAND needs it. Without PEER, --strict changes nothing: a fault that cannot be \
+verified always fails.";
+
+pub(super) const RUN: &str = "Require hits of every fault, and refuse a step that expects nothing
+
+Overrides --no-require-hits and `require-hits = false`. A probe step needs --expect, and a background command needs \
+`exit`, `any-exit` or `keeps-running`. `strict = true` in the scenario has the same effect.";
+
+pub(super) const STORM: &str = "Require hits of every fault, and refuse a storm that expects nothing
+
+Overrides --no-require-hits. Without COMMAND, the check of every voter must know its quorum.";
 
 pub(super) const DRILL: &str = "Also fail a hang of more than 15s, and errors that keep returning
 

@@ -19,15 +19,14 @@ use crate::inject::NetnsSelector;
 use crate::ops::{self, Credentials, ProbeCall, SearchSelector, TargetSelector};
 use crate::probe::{Ran, may_ping};
 use crate::render::probe::{render, render_verdicts};
-use crate::strict;
 
 pub(in crate::cli) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result<ExitCode> {
     let Selection { cluster, selectors, .. } = selection;
     let mut request = args.request();
-    if strict::is_on() && !args.command.is_empty() && request.expect.is_none() {
+    if args.strict && !args.command.is_empty() && request.expect.is_none() {
         bail!(Usage("a strict probe with a COMMAND needs --expect KIND, the failure that COMMAND causes".into()));
     }
-    request.imply_expectation();
+    request.imply_expectation(args.strict);
     let of_all_faults = !args.peer.is_empty() && request.fault.is_empty();
     let call = ProbeCall { request: request.clone(), from: args.from.clone(), of_all_faults };
     let credentials = Credentials {

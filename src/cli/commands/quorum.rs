@@ -80,7 +80,9 @@ fn show(
     deadlock: impl Fn(&Snapshot) -> Option<String>,
 ) -> Result<ExitCode> {
     if args.wait.is_some() {
-        return render(&QuorumReport::poll(args.wait, check, deadlock)?).print(json);
+        return render(&QuorumReport::poll(args.wait, args.strict, check, deadlock)?).print(json);
     }
-    out::watch(args.watch, json, || Ok((Some(render(&QuorumReport::poll(None, &mut check, &deadlock)?)), Vec::new())))
+    out::watch(args.watch, json, || {
+        Ok((Some(render(&QuorumReport::poll(None, args.strict, &mut check, &deadlock)?)), Vec::new()))
+    })
 }

@@ -6,12 +6,15 @@ use std::collections::BTreeSet;
 use super::snapshot::Snapshot;
 use crate::cluster::view::View;
 use crate::fault::joined;
-use crate::strict;
 
 impl Snapshot {
-    /// Whether a wait for the cluster is over.
-    pub(crate) fn passes(&self) -> bool {
-        if strict::is_on() { self.strict_problems().is_empty() } else { self.is_healthy() }
+    /// Whether a wait for the cluster is over. A quorum that rejects writes is of no use.
+    pub(crate) fn passes(&self, is_strict: bool) -> bool {
+        if is_strict {
+            self.strict_problems().is_empty()
+        } else {
+            self.is_healthy() && self.describe_alarms().is_none()
+        }
     }
 
     /// One phrase for each problem.

@@ -237,7 +237,7 @@ fn verify_fault(
     let (probe_request, delay) = match plan_probes(&definition, request) {
         Ok(planned) => planned,
         Err(reason) => {
-            // For the other kinds, exit code 0 is part of the compatibility promise.
+            // Other options can make a slow fault verifiable, so its probe is only inconclusive.
             let is_slow = matches!(definition.kind, Kind::Slow(_));
             let reasons = if is_slow { &mut report.not_judged } else { &mut report.notes };
             reasons.push(reason.into());

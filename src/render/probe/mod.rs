@@ -10,7 +10,6 @@ use super::{FORMAT, Rendered};
 use crate::fault::{Name, in_place, joined};
 use crate::ops::{self, FaultVerdict, ProbeRequest, VerifyReport};
 use crate::probe::Report;
-use crate::strict;
 
 pub(crate) fn render(request: &ProbeRequest, report: &Report) -> Rendered {
     let text = if request.brief { text::brief(&report.observations) } else { text::render(report) };
@@ -26,8 +25,8 @@ pub(crate) fn render(request: &ProbeRequest, report: &Report) -> Rendered {
 
 pub(crate) fn render_verdicts(VerifyReport { faults, notes, .. }: &VerifyReport) -> Rendered {
     let mut notes = notes.clone();
-    let unverified = if strict::is_on() { unverified_names(faults) } else { BTreeSet::new() };
-    notes.extend(unverified.iter().map(|name| format!("cannot verify {name}, which --strict requires")));
+    let unverified = unverified_names(faults);
+    notes.extend(unverified.iter().map(|name| format!("cannot verify {name}; choose other faults with --fault, or judge it by its hits with `playdead heal {name}`")));
     let code = match () {
         () if faults.iter().any(|verdict| verdict.as_expected() == Some(false)) => 3,
         () if faults.iter().any(|verdict| !verdict.not_judged.is_empty()) => 1,
@@ -46,11 +45,12 @@ pub(crate) fn render_verdicts(VerifyReport { faults, notes, .. }: &VerifyReport)
     Rendered { notes, code, ..Rendered::new(joined(faults.iter().map(verdict_text), "\n"), document) }
 }
 
-/// A companion only supports another fault, which is verified in its place.
+/// A companion only supports another fault, which is verified in its place if it is among these.
 fn unverified_names(faults: &[FaultVerdict]) -> BTreeSet<Name> {
+    let has_verified_fault = faults.iter().any(|verdict| verdict.as_expected() == Some(true));
     let unverified = faults.iter().filter(|verdict| verdict.as_expected().is_none());
     let names = unverified.filter_map(|verdict| verdict.status.fault.name.parse::<Name>().ok());
-    names.filter(|name| !name.is_companion()).collect()
+    names.filter(|name| !(name.is_companion() && has_verified_fault)).collect()
 }
 
 fn verdict_text(verdict: &FaultVerdict) -> String {

@@ -85,7 +85,7 @@ impl ScenarioContext {
                 }
                 Field::Inject(inject) => match self.injection(inject)? {
                     StepRequest::Fault(step) => add_peers(&mut step.request.peers_and_filters(), &step.selectors),
-                    StepRequest::Partition(request) => request.sides.names(),
+                    StepRequest::Partition(step) => step.request.sides.names(),
                 },
                 Field::Probe(probe) => {
                     let step = (self.parser.probe)(&probe.arguments)?;
@@ -117,7 +117,7 @@ impl ScenarioContext {
                         StepRequest::Fault(step) => {
                             ops::expand_aliases(aliases, &mut step.request, &mut step.selectors);
                         }
-                        StepRequest::Partition(request) => request.sides = aliases.expand_sides(&request.sides),
+                        StepRequest::Partition(step) => step.request.sides = aliases.expand_sides(&step.request.sides),
                     }
                     *inject = Inject::Request(Box::new(injection));
                 }

@@ -22,7 +22,6 @@ use crate::scenario::file::describe::{describe, describe_action};
 use crate::scenario::file::expand::PlannedStep;
 use crate::scenario::file::{Action, Names, Pick, Probe, Step, Test};
 use crate::scenario::request::{StepRequest, Then};
-use crate::strict;
 
 /// Stands for the output of a pick's command where a node's name does not fit. It is valid as a port.
 const NUMBER_STAND_IN: &str = "65521";
@@ -194,7 +193,7 @@ impl Checker<'_> {
                 }
             }
             Action::Run(run) => self.command(&run.command, run.node.as_deref())?,
-            Action::Probe(probe) => self.probe(probe, strict::is_on())?,
+            Action::Probe(probe) => self.probe(probe, self.context.scenario.strict)?,
             Action::Wait(condition) | Action::Expect(condition) => self.test(&condition.test)?,
             Action::Pick(Pick { used_by: Some(name), .. }) => self.used_by(name)?,
             Action::Pick(pick) => self.command(pick.command.as_deref().unwrap_or_default(), pick.node.as_deref())?,
@@ -215,7 +214,7 @@ impl Checker<'_> {
             StepRequest::Fault(step) if !is_exact || step.request.is_live() => {
                 self.context.fault_targets(step).map(|_| None)
             }
-            StepRequest::Partition(request) if !is_exact => self.side_names(&request.sides).map(|()| None),
+            StepRequest::Partition(step) if !is_exact => self.side_names(&step.request.sides).map(|()| None),
             _ => {
                 let Planned { partition, parts, .. } =
                     self.context.prepare(injection, lasts, true, &mut Sockets::default())?.describe()?;
@@ -248,9 +247,9 @@ impl Checker<'_> {
             earlier.may_have_ended |=
                 injection.replaces() || earlier.name.as_ref().is_some_and(|name| names.contains(name));
         }
-        if let (StepRequest::Partition(request), None) = (injection, planned.step.lasts) {
+        if let (StepRequest::Partition(step), None) = (injection, planned.step.lasts) {
             let name = names.first().cloned();
-            let may_have_ended = request.lifetime != Lifetime::Held;
+            let may_have_ended = step.request.lifetime != Lifetime::Held;
             self.partitions.push(EarlierPartition { step: planned.id.clone(), name, groups, may_have_ended });
         }
         self.faults.extend(names);

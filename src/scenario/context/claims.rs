@@ -8,7 +8,6 @@ use anyhow::{Result, bail};
 use crate::cluster::{Check, Cluster, Evidence, Live, Node, Question, Role, Snapshot, View};
 use crate::error::Usage;
 use crate::scenario::file::{Claim, ClusterTest, Names};
-use crate::strict;
 
 /// Rejects claims that the nodes' checks can never answer.
 pub(super) fn validate(test: &ClusterTest, cluster: &Cluster) -> Result<()> {
@@ -141,10 +140,10 @@ pub(in crate::scenario) fn unmet(
     unmet
 }
 
-/// A strict quorum excludes alarms. A test of the whole cluster must also account for each removed member.
+/// A quorum excludes alarms. A test of the whole cluster must also account for each removed member.
 fn cluster_problems(test: &ClusterTest, cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
     let needs_quorum = test.steady.is_some() || test.claims.iter().any(|(claim, _)| *claim == Claim::Quorum);
-    if !strict::is_on() || !needs_quorum {
+    if !needs_quorum {
         return Vec::new();
     }
 
@@ -176,7 +175,7 @@ fn removed_voters(cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
 }
 
 /// A member has recovered if it has a quorum. If it has no vote or its check cannot tell, it must be live. It
-/// must have no alarm. A removed voter is exempt, unless the run is strict.
+/// must have no alarm. A voter must be in the member list.
 pub(in crate::scenario) fn unrecovered(cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
     let judge_member = |view: &View| {
         let node = cluster.node(&view.node).ok()?;
@@ -185,10 +184,8 @@ pub(in crate::scenario) fn unrecovered(cluster: &Cluster, snapshot: &Snapshot) -
     };
     let views = snapshot.views.iter().filter(|view| !view.answer.is_removed);
     let mut problems: Vec<_> = views.filter_map(judge_member).chain(missing_leader(cluster, snapshot)).collect();
-    if strict::is_on() {
-        for name in removed_voters(cluster, snapshot) {
-            problems.push(format!("{name} is not in the member list (if that is intended, set `voter = false`)"));
-        }
+    for name in removed_voters(cluster, snapshot) {
+        problems.push(format!("{name} is not in the member list (if that is intended, set `voter = false`)"));
     }
     problems
 }

@@ -44,7 +44,6 @@ use crate::linux::thread::lock;
 use crate::mask::remember_variables;
 use crate::ops::{Executor, node_hosts};
 use crate::session::sudo;
-use crate::strict;
 
 /// Options for [`ScenarioContext::load`].
 pub(crate) struct Options<'a> {
@@ -64,6 +63,10 @@ pub(crate) struct Options<'a> {
     pub(crate) dry_run: bool,
     /// Applied in addition to each step's own overrides.
     pub(crate) overrides: Overrides,
+    /// Overrides the scenario's key.
+    pub(crate) require_hits: Option<bool>,
+    /// Makes the scenario strict, whatever its key says.
+    pub(crate) is_strict: bool,
 }
 
 /// A scenario that was read and planned, with its nodes.
@@ -99,7 +102,7 @@ impl ScenarioContext {
     /// # Errors
     /// An invalid scenario gives a [`Usage`] error with the file, line and field.
     pub(crate) fn load(options: Options) -> Result<Self> {
-        let Options { file, storm, nodes, find, lab, seed, privilege, parser, dry_run, overrides } = options;
+        let Options { file, storm, nodes, find, lab, seed, privilege, parser, dry_run, overrides, .. } = options;
         let usage_error = |error: anyhow::Error| Usage(format!("{error:#}"));
         let file_error = |error| Usage(format!("{}:{error}", file.display()));
         let (text, mut scenario, directory) = if let Some(storm) = storm {
@@ -110,10 +113,9 @@ impl ScenarioContext {
             (text, scenario, cluster::directory_of(file))
         };
         remember_variables(&scenario.env);
-        // This must precede the first session, which is told at its start.
-        if scenario.strict || strict::is_on() {
-            strict::set(true);
-            scenario.require_hits = true;
+        scenario.require_hits = options.require_hits.or(scenario.require_hits);
+        scenario.strict |= options.is_strict;
+        if scenario.strict {
             expectations::require(&scenario.steps, &Lines::new(&text), "").map_err(file_error)?;
         }
         let seed = seed.or(scenario.seed).unwrap_or_else(|| fastrand::u32(..).into());
@@ -176,7 +178,7 @@ impl ScenarioContext {
             let can_kill =
                 |node: &Node| [Verb::Kill, Verb::Start].iter().all(|verb| context.action(&node.name, *verb).is_ok());
             let Victims { nodes, supporting, default_kinds, notes, required_route } =
-                Victims::choose(&context.cluster, storm, overrides, can_kill)?;
+                Victims::choose(&context.cluster, storm, &context.scenario, overrides, can_kill)?;
             context.plan = storm.plan(&Vec::from_iter(&nodes), &supporting, &default_kinds, seed).map_err(Usage)?;
             context.notes = notes;
             context.required_route = required_route;

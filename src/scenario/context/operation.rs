@@ -10,7 +10,7 @@ use crate::fault::{HitCheck, PartitionRequest, PeerSpec};
 use crate::inject::{NetnsTarget, Sockets};
 use crate::ops::{self, PrepareOptions, Prepared, ProbeRequest, Subject, TargetSelector, Targets};
 use crate::scenario::file::{Inject, Probe};
-use crate::scenario::request::{FaultStep, StepRequest, Then};
+use crate::scenario::request::{FaultStep, PartitionStep, StepRequest, Then};
 
 /// How much longer than planned a remote fault lasts if its host cannot be reached.
 const LEASE_MARGIN: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ impl ScenarioContext {
             StepRequest::Fault(FaultStep { request, .. }) => {
                 (&mut request.allow_lockout, &mut request.allow_host_network)
             }
-            StepRequest::Partition(PartitionRequest { overrides, .. }) => {
+            StepRequest::Partition(PartitionStep { request: PartitionRequest { overrides, .. }, .. }) => {
                 (&mut overrides.allow_lockout, &mut overrides.allow_host_network)
             }
         };
@@ -45,7 +45,7 @@ impl ScenarioContext {
         sockets: &mut Sockets,
     ) -> Result<Prepared> {
         let (subject, flap) = match injection.clone() {
-            StepRequest::Partition(request) => (Subject::Partition(request), None),
+            StepRequest::Partition(step) => (Subject::Partition(step.request), None),
             StepRequest::Fault(step) => {
                 let selectors = self.fault_selectors(&step)?;
                 (Subject::Fault { request: step.request, selectors, seed: step.seed }, step.flap)
@@ -53,12 +53,13 @@ impl ScenarioContext {
         };
         let local_only = matches!(injection.then(), Some(Then::Run(_))).then_some("--then");
         let remote_lease = lasts.map(|lasts| lasts + LEASE_MARGIN);
-        let hit_check = HitCheck::required_if(self.scenario.require_hits);
+        let requires_hits = self.scenario.requires_hits(injection.require_hits());
+        let hit_check = HitCheck::required_if(requires_hits);
         let options = PrepareOptions {
             dry_run,
             is_step: true,
             hit_check,
-            allows_no_hits: !self.scenario.require_hits,
+            allows_no_hits: !requires_hits,
             local_only,
             remote_lease,
         };

@@ -54,7 +54,7 @@ fn inject(inject: &Inject) -> String {
         StepRequest::Fault(step) => {
             (step.request.kind.verb(), step.request.peers.iter().map(|peer| peer.text.clone()).collect())
         }
-        StepRequest::Partition(request) => match &request.sides {
+        StepRequest::Partition(step) => match &step.request.sides {
             Sides::Groups(groups) => ("partition", groups.iter().map(|group| group.join(",")).collect()),
             Sides::Isolate(node) => ("partition --isolate", vec![node.clone()]),
             Sides::Split(spec) => ("partition --split", vec![format!("{spec:?}").to_lowercase()]),

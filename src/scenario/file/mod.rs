@@ -31,14 +31,20 @@ pub struct Scenario {
     pub(crate) nodes: Option<Nodes>,
     #[serde(default, deserialize_with = "variables")]
     pub(crate) env: BTreeMap<String, String>,
-    #[serde(default)]
-    pub(crate) require_hits: bool,
+    pub(crate) require_hits: Option<bool>,
     #[serde(default)]
     pub(crate) strict: bool,
     #[serde(default)]
     pub(crate) telemetry: Telemetry,
     #[serde(deserialize_with = "some")]
     pub(crate) steps: Vec<Spanned<Step>>,
+}
+
+impl Scenario {
+    /// Whether a fault must last and have a hit. `of_step` is the option of its step, which overrides that of the run.
+    pub(super) fn requires_hits(&self, of_step: Option<bool>) -> bool {
+        self.strict || of_step.or(self.require_hits).unwrap_or(true)
+    }
 }
 
 /// How the cluster's health is polled while the scenario runs.

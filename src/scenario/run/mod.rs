@@ -1,6 +1,7 @@
 //! A whole run: set-up, the steps, clean-up and the outcome.
 
 pub(super) mod capture;
+mod leftovers;
 mod telemetry;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,10 +18,7 @@ use super::steps::Steps;
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{CleanupAction, Guard};
 use crate::cleanup::restore::execute_pending;
-use crate::error::all_of;
-use crate::inject::deduplicate;
 use crate::linux::thread::start_in;
-use crate::ops::{self, FaultLocation, HealRequest, SearchTargets, Targets};
 use crate::record::{Event, Record};
 use crate::recorded_run::faults::Faults;
 use crate::recorded_run::{Ended, Failure, Header, RunContext, WorkFiles, begin, finish};
@@ -29,7 +27,7 @@ use crate::recorded_run::{Ended, Failure, Header, RunContext, WorkFiles, begin, 
 pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel: &CancelToken) -> Result<Ended> {
     let guard = &begin(record, header(context))?;
     context.work.create(guard, &context.privilege)?;
-    clean_up_before(context, record)?;
+    leftovers::clean_up(context, record)?;
     context.take_baseline(cancel)?;
     let mut captures = if pcap { capture::start(context, record, guard)? } else { Vec::new() };
     let telemetry = &context.scenario.telemetry;
@@ -60,7 +58,8 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
     logs.copy(record);
     note_skipped_faults(context, record);
 
-    steps.failures.extend(faults.failures(context.scenario.require_hits));
+    let opt_out = if context.scenario.strict { "" } else { ", or add --no-require-hits" };
+    steps.failures.extend(faults.failures(&format!("make a program use the peer during the fault{opt_out}")));
     let error = result.err().and_then(Failure::into_error);
     Ok(finish(record, error, steps.failures, cleanup_errors, work_files, cancel))
 }
@@ -74,26 +73,6 @@ fn header(context: &ScenarioContext) -> Header {
         nodes: context.cluster.names(),
         plan: context.plan.steps.iter().map(|step| [step.id.clone(), describe::describe(&step.step)]).collect(),
     }
-}
-
-/// Heals all faults on the nodes and repairs a lab, since an earlier run may have left them broken.
-fn clean_up_before(context: &ScenarioContext, record: &Record) -> Result<()> {
-    let note = |text: &str| record.note(format!("before the run: {text}"));
-    let cluster = &context.cluster;
-    let remote = cluster.nodes().iter().filter(|node| node.via().is_some() && cluster.require_present(node).is_ok());
-    let remote = remote.cloned().collect();
-    for targets in [Targets::Local(deduplicate(context.running_targets()?)?), Targets::Remote(remote)] {
-        let report = ops::heal(SearchTargets::AllNodes(targets), &HealRequest::default())?;
-        for FaultLocation { place, name, .. } in report.healed {
-            note(&format!("healed {name} on {place}"));
-        }
-        all_of(report.errors)?;
-    }
-    for (node, verb) in context.repairs()? {
-        context.action(&node, verb)?.execute(None, &CancelToken::new())?;
-        note(&format!("restored {node} ({})", verb.name()));
-    }
-    Ok(())
 }
 
 /// A storm skips the faults that are overdue, and all faults once its command has exited.

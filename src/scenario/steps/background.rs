@@ -1,7 +1,8 @@
 //! Commands that run alongside the later steps.
 //!
 //! A command that playdead stops has no exit code to judge. It must therefore not be stopped before it has had time to
-//! fail. One that must exit is stopped only by its time limit, or if the run has already failed.
+//! fail. One that must exit is stopped only by its time limit, or if the run has already failed. Stopping a command
+//! fails the run, unless `output` or `keeps-running` has checked something.
 
 use std::time::Duration;
 
@@ -10,16 +11,16 @@ use anyhow::Result;
 use super::POLL_INTERVAL;
 use super::command::StepCommand;
 use crate::id::ProcessId;
-use crate::record::{Event, background_failure};
+use crate::record::background_failure;
 use crate::scenario::file::Run;
 use crate::scenario::file::describe::first_line;
 use crate::scenario::state::Runner;
-use crate::strict;
 
-/// How long the end of a scenario waits for a command that must exit or that no foreground step follows.
+/// How long the end of a scenario waits for a command whose exit is its only result, or that no foreground step follows.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum run time before playdead stops a command, so that a failure at start-up is noticed.
 const MIN_RUN_TIME: Duration = Duration::from_secs(1);
+const UNCHECKED_ADVICE: &str = "set `exit = 0` if it must finish, or `keeps-running = true` for a server or a watch";
 
 #[derive(Default)]
 pub(super) struct Background(Vec<BackgroundStep>);
@@ -29,6 +30,9 @@ struct BackgroundStep {
     name: Option<String>,
     command: StepCommand,
     run: Run,
+    must_exit: bool,
+    /// Whether the run has reached its end and waited for the command.
+    has_had_time: bool,
 }
 
 impl Background {
@@ -39,7 +43,11 @@ impl Background {
             command.job.kill_after(time.0)?;
         }
         let name = name.map(str::to_owned);
-        self.0.push(BackgroundStep { id: runner.step.clone(), name, command, run: run.clone() });
+        // A hang is not an exit, so `any-exit` accepts one only beside a check of the output.
+        let must_exit =
+            run.exit.is_some() || (run.any_exit && (run.output.is_none() || runner.context.scenario.strict));
+        let id = runner.step.clone();
+        self.0.push(BackgroundStep { id, name, command, run: run.clone(), must_exit, has_had_time: false });
         Ok(())
     }
 
@@ -69,15 +77,16 @@ impl Background {
         for step in &mut self.0 {
             let is_last = last_steps.iter().any(|planned| planned.id == step.id);
             let run_time = step.prepare_wait(is_last)?;
-            awaited.push((&mut step.command, run_time));
+            awaited.push((step, run_time));
         }
 
-        for (command, run_time) in awaited {
-            while !command.job.has_ended()? && command.job.run_time() < run_time {
+        for (step, run_time) in awaited {
+            while !step.command.job.has_ended()? && step.command.job.run_time() < run_time {
                 if !runner.cancel.sleep(POLL_INTERVAL) {
                     return Ok(());
                 }
             }
+            step.has_had_time = true;
         }
         Ok(())
     }
@@ -100,7 +109,6 @@ impl Background {
     pub(super) fn end(&mut self, runner: &Runner, failures: &mut Vec<String>) -> Result<()> {
         let ended = runner.end_step_processes();
 
-        let mut unjudged = Vec::new();
         for mut step in std::mem::take(&mut self.0) {
             step.command.job.end()?;
             runner.record.set_step(Some(&step.id));
@@ -108,41 +116,30 @@ impl Background {
             if let Some(reason) = step.failure() {
                 let name = step.name.unwrap_or_else(|| first_line(step.run.without_exec()));
                 failures.push(background_failure(&step.id, &name, &reason));
-            } else if step.command.job.exit.is_none() && !step.run.any_exit && !step.run.keeps_running {
-                unjudged.push(step.id);
             }
-        }
-
-        if !unjudged.is_empty() {
-            let text = format!(
-                "stopped the background commands that were still running (step {}); their exit codes were not checked",
-                unjudged.join(", ")
-            );
-            runner.record.add_to(None, Event::Note { text });
         }
         ended
     }
 }
 
 impl BackgroundStep {
-    /// A hang is not an exit, so a strict `any-exit` does not accept one.
-    fn must_exit(&self) -> bool {
-        self.run.exit.is_some() || (self.run.any_exit && strict::is_on())
+    /// Whether only an exit gives the command a result.
+    fn checks_only_exit(&self) -> bool {
+        self.run.output.is_none() && !self.run.keeps_running
     }
 
     /// Returns the run time up to which to wait for the exit. A command that must exit gets a time limit instead.
     fn prepare_wait(&mut self, is_last: bool) -> Result<Duration> {
-        let must_exit = self.must_exit();
+        let needs_time = is_last || self.checks_only_exit();
         let job = &mut self.command.job;
-        let is_unchecked = self.run.any_exit && self.run.output.is_none() && !must_exit;
         // A storm's COMMAND has had the quiet period.
-        if self.run.is_shown || is_unchecked || job.has_ended()? {
+        if self.run.is_shown || job.has_ended()? {
             return Ok(Duration::ZERO);
         }
 
         let timeout = job.run_time() + EXIT_TIMEOUT;
-        if !must_exit {
-            return Ok(if is_last { timeout } else { MIN_RUN_TIME });
+        if !self.must_exit {
+            return Ok(if needs_time { timeout } else { MIN_RUN_TIME });
         }
         if self.run.within.is_none() {
             job.kill_after(timeout)?;
@@ -160,9 +157,12 @@ impl BackgroundStep {
         }
 
         let was_stopped = job.exit.is_none() && !job.has_timed_out();
-        if was_stopped && !self.run.is_shown {
-            return self.command.judge_output(&self.run).err();
+        if !was_stopped || self.run.is_shown {
+            return self.command.judge(&self.run).err();
         }
-        self.command.judge(&self.run).err()
+        if self.has_had_time && self.checks_only_exit() {
+            return Some(format!("still running at the end, so nothing was checked; {UNCHECKED_ADVICE}"));
+        }
+        self.command.judge_output(&self.run).err()
     }
 }

@@ -11,6 +11,7 @@ use crate::fault::symptoms::observation::Observation;
 use crate::linux::thread::lock;
 use crate::ops;
 use crate::record::Event;
+use crate::recorded_run::faults::{FaultHits, Waiver};
 use crate::scenario::context::claims;
 use crate::scenario::context::claims::Steady;
 use crate::scenario::file::describe::first_line;
@@ -107,7 +108,10 @@ impl Runner<'_> {
                 Ok(command.judge(run).map_err(|reason| format!("`{}`: {reason}", first_line(&run.command))))
             }
             Test::Hits { fault, at_least, at_most } => {
-                let packets = self.faults.hits(fault)?;
+                let FaultHits { step, packets } = self.faults.hits(fault)?;
+                if *at_least == 0 {
+                    self.faults.waive(&step, Waiver::Hits);
+                }
                 let counts = packets.to_string();
                 let is_met = (*at_least..=at_most.unwrap_or(u64::MAX)).contains(&packets.total());
                 Ok(if is_met { Ok(counts) } else { Err(counts) })

@@ -1,4 +1,4 @@
-//! Requires that the node actions of a strict run have an effect.
+//! Requires that node actions have an effect.
 //!
 //! A `restart` step does not need this: it may find its nodes down, and it waits until they are ready.
 
@@ -14,19 +14,14 @@ use crate::linux::thread::lock;
 use crate::recorded_run::Failure;
 use crate::scenario::context::outages::ConfirmedBy;
 use crate::scenario::state::Runner;
-use crate::strict;
 
 /// How long a member may take to open a port after its start command has exited.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Runner<'_> {
-    /// Like [`act_on_nodes`](Self::act_on_nodes), but fails a strict run if the action has no effect.
+    /// Like [`act_on_nodes`](Self::act_on_nodes), but fails if the action has no effect.
     pub(super) fn act_with_effect(&self, nodes: &[String], verb: Verb) -> Result<Instant, Failure> {
         let applied = self.act_on_nodes(nodes, verb)?;
-        if !strict::is_on() {
-            return Ok(applied);
-        }
-
         if matches!(verb, Verb::Kill | Verb::Stop | Verb::Pause) {
             self.require_confirmed_outage(nodes)?;
         } else {
@@ -58,24 +53,32 @@ impl Runner<'_> {
         Ok(())
     }
 
-    fn why_no_effect(&self, node: &str, verb: Verb) -> Result<Option<&'static str>> {
+    fn why_no_effect(&self, node: &str, verb: Verb) -> Result<Option<String>> {
+        let check_command = format!("check nodes.{node}.commands.{}", verb.name());
         Ok(match (verb, self.confirmed_by(node, verb)?) {
-            (Verb::Unplug, ConfirmedBy::Nothing) => Some("the node has no `check`"),
+            (Verb::Unplug, ConfirmedBy::Nothing) => {
+                Some(format!("the node has no `check`; set nodes.{node}.check, or use a dead-host fault for a client"))
+            }
             (Verb::Unplug, ConfirmedBy::HealthCheck) => self.why_not_unplugged(node)?,
             (Verb::Start, ConfirmedBy::HealthCheck) if self.quick_vitals(node)?.is_running() == Some(false) => {
-                Some("it does not listen on its port")
+                Some(format!(
+                    "it does not listen on its port; {check_command}, and set a `peer-port` if its client port needs a \
+                     quorum"
+                ))
             }
-            (Verb::Resume, ConfirmedBy::HealthCheck) if self.is_still_paused(node)? => Some("it does not respond"),
+            (Verb::Resume, ConfirmedBy::HealthCheck) if self.is_still_paused(node)? => {
+                Some(format!("it does not respond; {check_command}"))
+            }
             _ => None,
         })
     }
 
-    fn why_not_unplugged(&self, node: &str) -> Result<Option<&'static str>> {
-        let mut reason = Some("no other member checks its `peer-port`");
+    fn why_not_unplugged(&self, node: &str) -> Result<Option<String>> {
+        let mut reason = Some("no other member checks its `peer-port`; set that key on every member".to_owned());
         for view in self.check_health(Evidence::Passive, &[])?.views {
             let Some(peers) = view.able else { continue };
             if peers.reaches.iter().any(|name| name == node) {
-                return Ok(Some("another member still reaches it"));
+                return Ok(Some(format!("another member still reaches it; check nodes.{node}.commands.unplug")));
             }
             if peers.misses.iter().any(|(name, _)| name == node) {
                 reason = None;

@@ -8,6 +8,7 @@ mod effects;
 mod pick;
 mod real_failures;
 mod restart;
+mod route;
 mod stays;
 mod stopwatch;
 mod storm_evidence;
@@ -31,6 +32,7 @@ use crate::error::{NotRunning, is_of};
 use crate::inject::Sockets;
 use crate::record::Event;
 use crate::recorded_run::Failure;
+use crate::recorded_run::faults::Waiver;
 
 const DEFAULT_WAIT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -165,7 +167,7 @@ impl<'a> Steps<'a> {
             Ok(Hold::UndoneLater)
         } else if self.is_obsolete(step) {
             self.storm.add_miss(Miss::CommandExitedDuring);
-            self.runner.faults.mark_cut_short(&self.runner.step);
+            self.runner.faults.waive(&self.runner.step, Waiver::Hits);
             self.runner.record.note("COMMAND has exited, so this fault ends early".into());
             Ok(Hold::CutShort)
         } else {
@@ -210,6 +212,7 @@ impl<'a> Steps<'a> {
     }
 
     fn execute(&mut self, step: &Step) -> Result<(), Failure> {
+        self.runner.require_route(&step.action)?;
         match &step.action {
             Action::Wait(condition) => self.condition(step, condition, condition.within.unwrap_or(DEFAULT_WAIT)),
             Action::Expect(condition) => self.condition(step, condition, condition.within.unwrap_or_default()),
@@ -294,6 +297,9 @@ impl<'a> Steps<'a> {
         let injection = context.injection(inject)?;
         let prepared = context.prepare(&injection, step.lasts, false, &mut self.sockets)?;
         faults.commit(&self.runner.step, title, prepared)?;
+        if !context.scenario.requires_hits(injection.require_hits()) {
+            faults.waive(&self.runner.step, Waiver::HitsAndEarlyEnd);
+        }
         let mut killed = Vec::new();
         match injection.then() {
             Some(Then::Run(command)) => context.script(command, None)?.run(Some(guard), cancel)?,

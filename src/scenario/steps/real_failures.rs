@@ -17,7 +17,6 @@ use crate::linux::thread::{at_once, lock};
 use crate::recorded_run::{Failure, apply_to_nodes};
 use crate::scenario::context::outages::{ConfirmedBy, Outage};
 use crate::scenario::state::Runner;
-use crate::strict;
 
 /// How long a member may keep running after its kill or pause command has exited.
 pub(super) const SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,7 +47,7 @@ impl Runner<'_> {
         Ok(Instant::now())
     }
 
-    /// Ends the outages of these nodes although no step has undone them. A kill may then be left to a supervisor.
+    /// Ends the outages of these nodes although no step has undone them. Only an awaited node may be back.
     pub(super) fn close_outages(&self, nodes: &[String]) -> Result<(), Failure> {
         let mut outages = lock(&self.context.outages).take(|outage| nodes.contains(&outage.node));
         outages.retain(|outage| !outage.is_awaited);
@@ -56,15 +55,10 @@ impl Runner<'_> {
         let mut problems = Vec::new();
         for outage in self.ended_early(outages)? {
             let Outage { node, step, .. } = &outage;
-            if outage.verb == Verb::Kill && strict::is_on() {
+            if outage.verb == Verb::Kill {
                 problems.push(format!(
                     "{node} came back after the kill in step {step}; if a supervisor is meant to restart it, add \
                      `wait.live = \"{node}\"` after that step"
-                ));
-            } else if outage.verb == Verb::Kill {
-                self.record.note(format!(
-                    "{node} came back after the kill in step {step}; to require that it stays down, add `for` or a \
-                     `start` step"
                 ));
             } else {
                 let remedy = format!("if another step brings it back, add `wait.live = \"{node}\"` after that step");
@@ -164,7 +158,7 @@ impl Runner<'_> {
     /// Waits until the node is down, and watches it from then on. Returns the problem if it does not go down.
     fn begin_outage(&self, mut outage: Outage) -> Result<Option<String>> {
         if let Some(reason) = why_unconfirmable(&outage) {
-            if strict::is_on() && outage.confirmed_by == ConfirmedBy::Nothing {
+            if outage.confirmed_by == ConfirmedBy::Nothing {
                 return Ok(Some(reason));
             }
             self.record.note(reason);
@@ -248,11 +242,11 @@ impl Runner<'_> {
 
 pub(super) fn why_unconfirmable(Outage { node, confirmed_by, verb, before, .. }: &Outage) -> Option<String> {
     let reason = if *confirmed_by == ConfirmedBy::Nothing {
-        "the node has no `check`"
+        format!("the node has no `check`; set nodes.{node}.check")
     } else if before.is_running() == Some(false) {
-        "it was already down"
+        format!("it was already down; start it first, and add `wait.live = \"{node}\"`")
     } else if before.responds == Some(false) && (*verb == Verb::Pause || !before.listens()) {
-        "its health check was already failing"
+        format!("its health check was already failing; wait for it first, e.g. with `wait.quorum = \"{node}\"`")
     } else {
         return None;
     };

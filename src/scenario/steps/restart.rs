@@ -13,7 +13,6 @@ use crate::scenario::context::outages::ConfirmedBy;
 use crate::scenario::file::describe;
 use crate::scenario::file::{Order, ReadyCheck, Restart};
 use crate::scenario::state::Runner;
-use crate::strict;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for one run of a readiness command.
@@ -185,20 +184,13 @@ impl Runner<'_> {
         }
     }
 
-    /// Whether the node's server is running. A server that never started is not deadlocked.
+    /// Whether the node's server is known to run. A server that never started is not deadlocked.
     fn has_started(&self, node: &str) -> Result<bool> {
         // Ports come first, because a container can run without its server.
         if self.context.cluster.node(node).is_ok_and(|node| node.is_member() && !node.ports().is_empty()) {
             return Ok(self.quick_vitals(node)?.is_running() == Some(true));
         }
-        match self.is_running(node)? {
-            Some(is_running) => Ok(is_running),
-            None if strict::is_on() => Ok(false),
-            None => {
-                self.record.note(format!("cannot tell whether {node} is running; assuming that it is"));
-                Ok(true)
-            }
-        }
+        Ok(self.is_running(node)? == Some(true))
     }
 
     /// Describes the deadlock if `node` waits for a quorum that cannot form. Voters that are down cannot contribute if

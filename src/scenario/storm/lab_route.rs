@@ -18,13 +18,13 @@ const ADVICE: &str = "run it in the lab, e.g. with --node agent";
 
 /// The victims of a storm, all of which are lab nodes.
 pub(in crate::scenario) struct LabVictims {
-    names: String,
+    pub(in crate::scenario) names: String,
     nodes: Vec<lab::Node>,
 }
 
 impl LabVictims {
     /// Returns `None` if a victim is not in a lab.
-    pub(super) fn of(victims: &[Node]) -> Result<Option<Self>> {
+    pub(in crate::scenario) fn of(victims: &[Node]) -> Result<Option<Self>> {
         let mut nodes = Vec::new();
         for victim in victims {
             let Some(NodeLocation::Lab(name)) = &victim.location else { return Ok(None) };
@@ -35,7 +35,7 @@ impl LabVictims {
     }
 
     /// Whether `ns` has a route to any victim.
-    pub(super) fn is_reachable_from(&self, ns: &NetNs) -> Result<bool> {
+    pub(in crate::scenario) fn is_reachable_from(&self, ns: &NetNs) -> Result<bool> {
         for node in &self.nodes {
             if !lacks_lab_route(ns, node)? {
                 return Ok(true);

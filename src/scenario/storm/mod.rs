@@ -9,7 +9,7 @@ use fastrand::Rng;
 
 use super::file::expand::{MAX_PLAN_BYTES, Plan, PlannedStep};
 use super::file::{Action, Condition, Inject, Names, Run, Scenario, Sleep, Step, Test};
-use super::request::{FaultStep, StepRequest, Then};
+use super::request::{FaultStep, PartitionStep, StepRequest, Then};
 use crate::cleanup::verb::Verb;
 use crate::cluster::Node;
 use crate::fault::time::seconds;
@@ -66,16 +66,14 @@ pub(crate) struct Storm {
     pub(crate) lasts: Duration,
     /// Time for the cluster to recover and for the command to check its results.
     pub(crate) quiet_end: Duration,
-    /// Whether a network fault that matches no packet or ends early fails the storm.
-    pub(crate) require_hits: bool,
 }
 
 impl Storm {
-    /// The description and settings of the storm. Its steps come from [`plan`](Self::plan).
+    /// The description of the storm. Its steps come from [`plan`](Self::plan).
     pub(super) fn scenario(&self) -> Scenario {
         let suffix = self.command.as_ref().map(|command| format!(" while `{command}` ran")).unwrap_or_default();
         let about = format!("A random fault every {}{suffix}.", seconds(self.every));
-        Scenario { about, require_hits: self.require_hits, ..Scenario::default() }
+        Scenario { about, ..Scenario::default() }
     }
 
     /// The same seed, members and kinds give the same faults at the same times. Fails if there are too few members.
@@ -177,7 +175,8 @@ fn random_action(
         StormKind::Partition => {
             let mut groups: [Vec<_>; 2] = sides.map(|side| side.iter().map(|member| member.name.clone()).collect());
             groups[usize::from(sides[1].len() >= sides[0].len())].extend_from_slice(supporting);
-            Ok(inject("partition", StepRequest::Partition(PartitionRequest::of_groups(groups.into()))))
+            let request = PartitionRequest::of_groups(groups.into());
+            Ok(inject("partition", StepRequest::Partition(PartitionStep { request, require_hits: None })))
         }
         StormKind::Kill => act(Verb::Kill),
         StormKind::Pause => act(Verb::Pause),
@@ -201,6 +200,7 @@ fn fault_on(victim: &Node, kind: Kind) -> Result<FaultStep, String> {
         then: (kind == Kind::Hush).then(|| Then::Kill(name.clone())),
         selectors: vec![TargetSelector::Node(name.clone())],
         seed: 0,
+        require_hits: None,
     })
 }
 
@@ -217,7 +217,6 @@ mod tests {
             every: Duration::from_secs(2),
             lasts: Duration::from_secs(60),
             quiet_end: Duration::from_secs(30),
-            require_hits: false,
         };
         let members = ["a", "b", "c"].map(|name| Node::new(name.into(), None, None));
         storm

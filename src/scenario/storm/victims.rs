@@ -11,7 +11,7 @@ use crate::fault::Overrides;
 use crate::inject::ports_served_at;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
-use crate::strict;
+use crate::scenario::file::Scenario;
 
 pub(in crate::scenario) struct Victims {
     pub(in crate::scenario) nodes: Vec<Node>,
@@ -30,6 +30,7 @@ impl Victims {
     pub(in crate::scenario) fn choose(
         cluster: &Cluster,
         storm: &Storm,
+        settings: &Scenario,
         overrides: Overrides,
         can_kill: impl Fn(&Node) -> bool,
     ) -> Result<Self> {
@@ -53,7 +54,7 @@ impl Victims {
             }));
         }
 
-        if strict::is_on() && storm.command.is_none() {
+        if settings.strict && storm.command.is_none() {
             require_quorum_checks(&chosen)?;
         }
 
@@ -64,7 +65,7 @@ impl Victims {
             if storm.node.is_none() && !in_lab.is_reachable_from(&NetNs::current()?)? {
                 notes.push(in_lab.no_route_note());
             }
-            required_route = storm.require_hits.then_some(in_lab);
+            required_route = settings.requires_hits(None).then_some(in_lab);
         }
 
         let in_project = |node: &Node| node.group.is_some() && node.container().is_some();

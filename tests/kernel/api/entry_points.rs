@@ -254,7 +254,7 @@ impl Rig {
             format!("steps = [{{ {key} = '{value}' }}, {{ run.command = '{list}' }}]"),
         )
         .unwrap();
-        self.run_or_refuse("run scenario.toml --nodes local.toml --privileged")?;
+        self.run_or_refuse("run scenario.toml --nodes local.toml --privileged --no-require-hits")?;
         Ok(fs::read_to_string(self.directory.join("rules")).unwrap())
     }
 }

@@ -127,7 +127,7 @@ fn a_scenario_step_takes_urls_and_lists() {
     );
     let file = std::env::temp_dir().join(format!("{netns}.toml"));
     std::fs::write(&file, format!("[nodes.client]\nnetns = \"{netns}\"\n{steps}")).unwrap();
-    let output = playdead().args(["run", "--privileged"]).arg(&file).output().unwrap();
+    let output = playdead().args(["run", "--privileged", "--no-require-hits"]).arg(&file).output().unwrap();
     std::fs::remove_file(file).unwrap();
     assert!(output.status.success(), "{output:?}");
 }

@@ -43,7 +43,8 @@ test_with_takes_nodes_and_host_names() {
   echo '{"do":"inject","kind":"dead-host","peers":"10.0.0.1","with":"second","for":"1h"}' | playdead session --netns n1
   shows n1 '.with[]' 10.0.0.2/32
   heal
-  ends 0 scenario 'fault = "dead-host n1 --with n3 --node n1"' 'run.command = "playdead status --netns n1 | grep 10.0.0.3"'
+  ends 0 scenario 'fault = "dead-host n1 --with n3 --node n1 --no-require-hits"' \
+    'run.command = "playdead status --netns n1 | grep 10.0.0.3"'
   cp nodes.toml playdead.toml
   ends 0 playdead dead-host 10.0.0.1 fd00::1 --netns n1 --with n3
   shows n1 '.with[]' '10.0.0.3/32 fd00::3/128'
@@ -119,7 +120,8 @@ test_a_process_fault_on_a_node_without_a_port_affects_its_ports() {
   done
   ends 0 playdead drill n2 --nodes nodes.toml --node n1 --dry-run -- true
   says 2380
-  ends 0 scenario 'fault = "dead-process n2 --node n1"' 'run.command = "playdead status --json --netns n1 | grep -w 2380"'
+  ends 0 scenario 'fault = "dead-process n2 --node n1 --no-require-hits"' \
+    'run.command = "playdead status --json --netns n1 | grep -w 2380"'
   nodes 3
   ends 2 playdead dead-process n2 --nodes nodes.toml
   says "needs a port, e.g. n2:PORT"
@@ -169,7 +171,7 @@ steps = [
   { fault = '''dead-host 'app:s3cret@tcp6([fd00::3])/db' --node n1''' },
 ]
 END
-  ends 0 playdead -v run scenario.toml --privileged --out record
+  ends 0 playdead -v run scenario.toml --privileged --no-require-hits --out record
   says n2
   echo "$said" >record/log
   playdead run scenario.toml --dry-run >record/plan

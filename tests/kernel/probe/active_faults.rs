@@ -177,8 +177,8 @@ fn what_one_look_cannot_judge_shows_its_hits_instead() {
     segment.playdead(At::Client, "lossy 10.99.0.2 --percent 20 --name bad");
     segment.playdead(At::Client, "rebooted 10.99.0.2:2379 --name back");
     let shown = |name| probe(&segment, At::Client, &format!("--fault {name}"));
-    assert_exit(&shown("bad"), 0, "a probe cannot verify a loss rate");
-    assert_exit(&shown("back"), 0, "a probe cannot verify a fault on existing connections");
+    assert_exit(&shown("bad"), 3, "a probe cannot verify a loss rate");
+    assert_exit(&shown("back"), 3, "a probe cannot verify a fault on existing connections");
 }
 
 #[test]

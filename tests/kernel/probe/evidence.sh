@@ -65,7 +65,7 @@ test_without_a_ping_a_dead_host_and_a_hushed_process_are_inconclusive() {
     playdead heal
   done
 
-  echo 'steps = [{ fault = "dead-host n2 --node n1" }, { expect.probe = "n2:80 --node n1 --timeout 200ms --expect hush" }]' >hush.toml
+  echo 'steps = [{ fault = "dead-host n2 --node n1 --no-require-hits" }, { expect.probe = "n2:80 --node n1 --timeout 200ms --expect hush" }]' >hush.toml
   ends 3 without_raw_sockets run hush.toml --nodes nodes.toml --privileged
   says inconclusive
 }

@@ -95,7 +95,7 @@ test_verdicts_are_coloured_only_on_a_terminal_and_without_no_color() {
 # tier: slow
 test_a_storm_draws_no_spinner_over_its_command() {
   echo 'until [ -e "$PLAYDEAD_WORK/quiet" ]; do echo working; sleep 0.3; done' >client
-  storm='storm --nodes nodes.toml --kinds dead-host --every 1s --for 3s --privileged'
+  storm='storm --nodes nodes.toml --kinds dead-host --every 1s --for 3s --privileged --no-require-hits'
   on_terminal 0 "NO_COLOR=1 playdead $storm -- sh client"
   says working 'storm: passed'
   [[ $said != *"$escape"* && $said != *'to replay'* ]] || fail "$said"

@@ -34,7 +34,20 @@ test_a_failure_of_the_last_steps_fails_the_scenario() {
 test_a_failure_at_start_up_is_noticed_although_the_later_steps_take_no_time() {
   ends 3 scenario "$(background 'sleep 0.1; no-such-program')" 'heal = "all"'
   says "exit code 127, expected 0"
-  ends 0 scenario "$(background 'sleep 987')" 'heal = "all"'
+}
+
+# tier: slow
+test_a_command_that_is_stopped_with_nothing_checked_fails() {
+  ends 3 scenario "$(background 'sleep 987')" "$(background 'sleep 987' 'within = "1h"')" \
+    "$(background 'sleep 987' 'any-exit = true')" "$(background 'sleep 2')" \
+    "$(background 'echo up; sleep 987' 'output = "up"')" 'heal = "all"'
+  [ "$(grep -o '^FAILED step .' <<<"$said" | xargs)" = "FAILED step 1 FAILED step 2 FAILED step 3" ] || fail "$said"
+  says 'nothing was checked; set `exit = 0` if it must finish, or `keeps-running = true`'
+}
+
+test_a_run_that_has_failed_does_not_blame_the_commands_that_it_stops() {
+  ends 3 scenario "$(background 'sleep 987')" 'run.command = "false"'
+  [[ $said != *"FAILED step 1"* ]]
 }
 
 test_the_faults_last_while_the_scenario_waits() {
@@ -51,7 +64,7 @@ test_a_signal_ends_the_wait() {
 test_output_that_only_the_final_heal_allows_does_not_count() {
   # SIGTERM is ignored, so that the command is certain to see the heal.
   client='trap "" TERM; until ping -c1 -W0.1 10.0.0.254 >/dev/null; do :; done; echo answered'
-  steps=('fault = "lossy 10.0.0.254 --percent 100 --node n1 --name cut"'
+  steps=('fault = "lossy 10.0.0.254 --percent 100 --node n1 --name cut --no-require-hits"'
     "$(background "$client" 'node = "n1", output = "answered"')")
   ends 3 scenario "${steps[@]}" 'sleep = "1s"'
   says 'output does not contain "answered" before the faults were healed'
@@ -64,7 +77,6 @@ test_a_command_that_must_keep_running_fails_by_any_exit() {
     ends 3 scenario "$(background true 'keeps-running = true')"
     says "exit code 0, expected it to keep running"
     ends 0 scenario "$(background 'sleep 987' 'keeps-running = true')" 'sleep = "0s"'
-    [[ $said != *"were not checked"* ]]
   done
   ends 3 scenario "$(background 'sleep 987' 'keeps-running = true, output = "ready"')" 'sleep = "0s"'
 
@@ -77,8 +89,8 @@ test_a_command_that_must_keep_running_fails_by_any_exit() {
 }
 
 # tier: slow
-test_a_strict_command_with_any_exit_must_exit() {
-  ends 0 scenario "$(background 'sleep 987' 'any-exit = true, within = "3s"')"
+test_a_strict_command_with_any_exit_must_exit_even_if_its_output_is_checked() {
+  ends 0 scenario "$(background 'echo up; sleep 987' 'any-exit = true, output = "up", within = "3s"')" 'sleep = "0s"'
   ends 3 playdead run scenario.toml --strict
   says "still running after"
   PLAYDEAD_STRICT=1 ends 0 scenario "$(background 'sleep 0.3; exit 7' 'any-exit = true')"

@@ -151,7 +151,7 @@ test_cockroachdb_is_checked_by_its_documented_responses() {
 test_a_storm_on_tcp_checks_waits_for_liveness() {
   source "$TESTS/kernel/scenario/helpers.sh"
   nodes 2 'check = "tcp", client-port = 8080'
-  storm="playdead storm --nodes nodes.toml --every 500ms --for 2s"
+  storm="playdead storm --nodes nodes.toml --every 500ms --for 2s --no-require-hits"
   ends 0 $storm --quiet-end 60s
   signal KILL 2
   ends 3 $storm --quiet-end 100ms
@@ -164,7 +164,8 @@ test_a_storm_injects_every_kind_of_fault() {
   nodes 2 'check = "tcp", client-port = 8080, commands = { kill = "echo kill >>calls; control-server kill", start = "echo start >>calls; control-server start" }'
   # A storm skips a fault that is overdue, so the command ends it after the first one.
   for kind in dead-host dead-process hung-process unreachable lossy rebooted hush; do
-    ends 0 playdead storm --nodes nodes.toml --kinds $kind --every 200ms --for 60s --quiet-end 60s --out $kind -- \
+    ends 0 playdead storm --nodes nodes.toml --kinds $kind --every 200ms --for 60s --quiet-end 60s --out $kind \
+      --no-require-hits -- \
       sh -c "until grep -q '\"event\":\"healed\"' $kind/events.jsonl; do sleep 0.05; done"
     grep -q "playdead 1 $kind" $kind/rules/*.nft
   done
@@ -201,7 +202,7 @@ test_junit_is_green_only_for_a_run_that_passed() {
   says 'failures="0" errors="0"'
   junit 137 'steps = [{ sleep = "0s" }, { run.command = "kill -9 $PPID" }]'
   says 'errors="1"' "the run did not finish"
-  junit 3 $'require-hits = true\nsteps = [{ fault = "dead-host 10.0.0.9 --node n1" }]'
+  junit 3 'steps = [{ fault = "dead-host 10.0.0.9 --node n1" }]'
   says 'failures="1"' "matched no packet"
   junit 3 'steps = [{ run = { command = "true", output = "x", background = true } }]'
   says 'failures="1"'

@@ -121,7 +121,7 @@ test_an_oversized_expansion_is_refused_within_a_memory_cap() {
 }
 
 test_a_step_may_continue_on_the_next_line_and_its_errors_say_what_to_write() {
-  ends 0 scenario $'fault = \'\'\'dead-host 10.0.0.9 \\\n  --node n1\'\'\''
+  ends 0 scenario $'fault = \'\'\'dead-host 10.0.0.9 \\\n  --node n1 --no-require-hits\'\'\''
   ends 2 scenario 'sleep = 5'
   says "the unit is missing; use e.g. 5s"
   ends 2 scenario 'run = "true"'
@@ -149,7 +149,7 @@ test_a_printed_value_may_be_a_pid_a_port_or_a_duration() {
   picks=('pick = { as = "pid", command = "cat /run/n1.pid" }' 'pick = { as = "port", command = "echo 80" }'
     'pick = { as = "time", command = "echo 30s" }' 'pick = { as = "node", command = "echo n2" }')
   for fault in 'n2 --node n1 --scope pid:{{pid}}' 'n2 --pid {{pid}}' '{{node}}:{{port}} --node n1 --for {{time}}'; do
-    ends 0 scenario "${picks[@]}" "fault = 'dead-host $fault --name cut'" 'heal = "cut"'
+    ends 0 scenario "${picks[@]}" "fault = 'dead-host $fault --name cut --no-require-hits'" 'heal = "cut"'
   done
 
   # Other mistakes are still found before the first step.

@@ -4,6 +4,7 @@ testkit::shell_modules!(
     background,
     health_checks,
     input,
+    other_jobs,
     real_failures,
     records,
     restarts,

@@ -47,7 +47,7 @@ test_a_command_without_effect_fails_its_step() {
 
 # tier: slow
 test_a_fault_does_not_confirm_a_kill() {
-  steps=('fault = "dead-process n2:8080"' 'kill = "n2"' 'start = "n2"')
+  steps=('fault = "dead-process n2:8080 --no-require-hits"' 'kill = "n2"' 'start = "n2"')
   commands kill true
   ends 3 scenario "${steps[@]}"
   says "n2 still listens on its port"
@@ -79,8 +79,8 @@ test_a_killed_member_must_stay_down_until_its_start() {
   commands kill "$supervised"
   ends 3 scenario 'kill = "n2"' 'start = "n2"'
   says "n2 did not stay down after the kill in step 1"
-  ends 0 scenario 'kill = "n2"'
-  says "n2 came back after the kill in step 1"
+  ends 3 scenario 'kill = "n2"'
+  says "n2 came back after the kill in step 1" 'add `wait.live = "n2"`'
   commands
   ends 0 scenario 'kill = "n2"' 'start = "n2"'
 }
@@ -128,13 +128,16 @@ test_a_paused_member_must_be_silent_until_it_is_resumed() {
   ends 0 scenario 'pause = "n2", for = "1500ms"'
 }
 
-test_a_failure_that_cannot_be_confirmed_gets_a_note() {
-  check='' commands kill true
-  ends 0 scenario 'kill = "n2"'
-  says 'cannot confirm the kill of n2: the node has no `check`'
+test_a_failure_that_cannot_be_confirmed_fails_its_step() {
+  for verb in kill stop pause; do
+    check='' commands $verb true
+    sed -i 's/control-server [a-z]*/true/g' nodes.toml
+    ends 3 scenario "$verb = 'n2'"
+    says "cannot confirm the $verb of n2" 'the node has no `check`; set nodes.n2.check'
+  done
   commands kill true
   control kill n2
-  ends 0 scenario 'kill = "n2"'
+  ends 3 scenario 'kill = "n2"'
   says "cannot confirm the kill of n2: it was already down"
 }
 
@@ -152,10 +155,10 @@ test_a_restart_stops_each_node_that_runs() {
   ends 0 scenario "$restart"
   says "n2 has restarted by itself"
 
-  check='' commands
-  control kill n2
-  ends 0 scenario "$restart"
-  calls_are "stop n1 start n1 stop n2 start n2"
+  check='' commands stop true
+  sed -i 's/control-server start/true/' nodes.toml
+  ends 3 scenario "$restart"
+  says 'cannot confirm the stop of n1'
   check='' commands stop false
   ends 1 scenario "$restart"
   says "cannot stop n1"
@@ -172,7 +175,7 @@ test_a_restart_stops_each_node_that_runs() {
 # tier: slow
 test_a_member_that_was_dead_before_the_run_is_no_evidence_of_a_fault() {
   commands
-  ends 0 scenario 'fault = "dead-process n2:8080"' 'expect = { no-quorum = "n2", not-live = "n2" }'
+  ends 0 scenario 'fault = "dead-process n2:8080 --no-require-hits"' 'expect = { no-quorum = "n2", not-live = "n2" }'
   control kill n2
   useless='fault = "dead-host 10.0.0.9 --node n1"'
   ends 3 scenario "$useless" 'expect.no-quorum = "n2"' 'expect = { not-live = "n2", from = "n1" }' \
@@ -192,12 +195,12 @@ test_a_member_that_was_dead_before_the_run_is_no_evidence_of_a_fault() {
 test_a_scenario_may_start_with_members_down() {
   commands
   echo 'telemetry.on = false' >>nodes.toml
-  fault='fault = "dead-process n1:8080"'
+  fault='fault = "dead-process n1:8080 --no-require-hits"'
   control kill n2
   ends 0 scenario 'expect.not-live = "n2"' "$fault" 'expect.no-quorum = "n2"'
   control kill n1
   commands start true
-  ends 3 scenario "$fault" 'expect.no-quorum = "all"' 'start = "all"'
+  ends 3 scenario "$fault" 'expect.no-quorum = "all"' 'restart = { nodes = "all", ready.command = "true" }'
   says "n1, n2 have been down since before the run"
   commands
   echo 'telemetry.on = false' >>nodes.toml
@@ -206,23 +209,13 @@ test_a_scenario_may_start_with_members_down() {
 
   commands start true
   control kill n2
-  ends 3 scenario 'start = "n2"' "$fault" 'expect.no-quorum = "n2"'
+  ends 3 scenario 'restart = { nodes = "n2", ready.command = "true" }' "$fault" 'expect.no-quorum = "n2"'
   says "n2 has been down since before the run"
 }
 
 # tier: slow
-test_a_strict_kill_needs_a_confirmed_effect() {
-  export PLAYDEAD_STRICT=1
-  check='' commands kill true
-  ends 3 scenario 'kill = "n2"'
-  says 'cannot confirm the kill of n2: the node has no `check`'
-  check='' commands stop true
-  ends 3 scenario 'restart = { nodes = "n2", ready.command = "true" }'
-  says 'cannot confirm the stop of n2'
-
+test_a_kill_needs_one_node_that_was_up_and_may_await_a_supervisor() {
   commands kill "$supervised"
-  ends 3 scenario 'kill = "n2"'
-  says "n2 came back after the kill in step 1"
   ends 0 scenario 'kill = "n2"' 'wait.live = "n2"'
 
   commands kill 'control-server kill || true'
@@ -232,32 +225,29 @@ test_a_strict_kill_needs_a_confirmed_effect() {
 }
 
 # tier: slow
-test_a_strict_resume_or_start_needs_an_effect() {
+test_a_resume_or_start_needs_an_effect() {
   commands
-  PLAYDEAD_STRICT=1 ends 0 scenario 'pause = "n2", for = "1ms"' 'kill = "n2", for = "1ms"'
+  ends 0 scenario 'pause = "n2", for = "1ms"' 'kill = "n2", for = "1ms"'
   for verbs in pause:resume kill:start; do
     undo=${verbs#*:}
     commands "$undo" true
-    ends 0 scenario "${verbs%:*} = 'n2', for = '1ms'"
-    control "$undo" n2
-    ends 3 playdead run scenario.toml --privileged --strict
+    ends 3 scenario "${verbs%:*} = 'n2', for = '1ms'"
     says "cannot confirm the $undo of n2: it does not"
     control "$undo" n2
   done
 }
 
 # tier: slow
-test_a_strict_unplug_must_cut_off_the_member() {
+test_an_unplug_must_cut_off_the_member() {
   # unconfirmed FIELDS REASON
   unconfirmed() {
     nodes 2 "$1 commands = { unplug = 'true', plug = 'true' }"
-    ends 0 scenario 'unplug = "n2"'
-    ends 3 playdead run scenario.toml --privileged --strict
+    ends 3 scenario 'unplug = "n2"'
     says "cannot confirm the unplug of n2: $2"
   }
   unconfirmed '' 'the node has no `check`'
   unconfirmed "$check," 'no other member checks its `peer-port`'
   unconfirmed "$check, peer-port = 8080," 'another member still reaches it'
   nodes 2 "$check, peer-port = 8080, commands = { unplug = 'ip link set p2 down', plug = 'ip link set p2 up' }"
-  PLAYDEAD_STRICT=1 ends 0 scenario 'unplug = "n2", for = "1ms"'
+  ends 0 scenario 'unplug = "n2", for = "1ms"'
 }

@@ -18,6 +18,7 @@ record() {
 
 # tier: slow
 test_a_fault_event_reports_the_lifetime_and_the_results_of_the_commit() {
+  echo 'require-hits = false' >>nodes.toml
   check() {
     spawn 2 server python3 -c 'import signal, socket; s = socket.create_server(("", 80)); c = s.accept(); signal.pause()'
     eventually ip netns exec n1 python3 -c 'import os, socket, time
@@ -155,9 +156,9 @@ END
 test_output_lines_have_their_times_and_a_background_step_its_own_duration() {
   ends 0 record \
     "name = 'writer', run = { command = 'echo early; until [ -e go ]; do sleep 0.05; done; echo late', background = true }" \
-    "name = 'server', run = { command = 'echo up; sleep 600', node = 'n1', background = true }" \
+    "name = 'server', run = { command = 'echo up; sleep 600', node = 'n1', background = true, keeps-running = true }" \
     "wait.command = 'sleep 1; touch go'" "sleep = '2s'" "run.command = 'true'"
-  says '1  writer: started' '2  server: started' 'still running (step 2); their exit codes were not checked'
+  says '1  writer: started' '2  server: started'
 
   # The writer's second line and its exit belong between the `touch` and the end of the sleep.
   begin_of() { jq "select(.event == \"begin\" and .step == \"$1\").ms / 1000" o/events.jsonl; }

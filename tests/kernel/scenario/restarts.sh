@@ -41,7 +41,6 @@ test_a_restart_that_ends_a_fault_fails_require_hits() {
   says "ended early: node n2 moved from 10.0.0.2 to 10.0.0.22"
 
   nodes 2 'commands.start = "./restart 2"'
-  echo 'require-hits = true' >>nodes.toml
   ends 3 scenario 'partition = "n1 n2"' "run.command = '$traffic; true'" 'start = "n2"'
   says "ended early"
   expired='playdead status --json | jq -en "all(input.faults[]; .active == false)"'

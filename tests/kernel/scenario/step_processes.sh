@@ -40,7 +40,7 @@ test_every_kind_of_step_command_is_covered() {
   set_up
   both='setsid sleep 987 & env -i timeout 999 sleep 987 &'
   ends 0 scenario "run = { command = '$both', node = 'n1' }" "run = { command = '$both', background = true }" \
-    "run = { command = '$both wait', background = true }" "wait.command = '$both'" "expect.command = '$both'" \
+    "run = { command = '$both wait', background = true, keeps-running = true }" "wait.command = '$both'" "expect.command = '$both'" \
     "pick = { as = 'x', command = '$both echo 1' }" "$(until_count 12 987)" "run.command = '$both'"
   has 0 987
   detached="exec >/dev/null 2>&1; $both until [ \$(count 987) -ge 2 ]; do sleep 0.05; done; touch ran"
@@ -56,11 +56,11 @@ test_every_kind_of_step_command_is_covered() {
 # tier: slow
 test_they_get_sigterm_and_then_sigkill_before_the_nodes_are_restored() {
   set_up
-  nodes 1 'commands = { pause = "true", resume = "echo $(cat *.down | wc -l) $(count 987) >restored" }'
+  nodes 1 'check.command = "test ! -e off", commands = { pause = "touch off", resume = "rm off; echo $(cat *.down | wc -l) $(count 987) >restored" }'
   ending() {
     rm -f ./*.up ./*.down restored
     scenario 'pause = "n1"' 'run.command = "server a & setsid server b & server stopped & echo $! >pid"' \
-      'run = { command = "server c & wait", background = true }' "run.command = 'trap \"\" TERM; sleep 987 &'" \
+      'run = { command = "server c & wait", background = true, keeps-running = true }' "run.command = 'trap \"\" TERM; sleep 987 &'" \
       "$(until_count 1 987)" 'wait.command = "[ $(ls *.up | wc -l) = 4 ]"' "run.command = 'kill -STOP \$(cat pid); $1'"
   }
   ends 0 ending true
@@ -72,10 +72,10 @@ test_they_get_sigterm_and_then_sigkill_before_the_nodes_are_restored() {
 test_what_node_commands_and_then_start_keeps_running() {
   set_up
   daemon='sleep 986 >/dev/null 2>&1 &'
-  nodes 1 "commands = { kill = 'true', start = '$daemon' }"
+  nodes 1 "check.command = 'test ! -e off', commands = { kill = 'touch off', start = 'rm off; $daemon' }"
   ending() {
     scenario 'run.command = "sleep 987 &"' 'kill = "n1"' 'start = "n1"' 'kill = "n1"' \
-      "fault = \"hush 10.0.0.1:80 --node n1 --then '$daemon'\"" "run.command = '$1'"
+      "fault = \"hush 10.0.0.1:80 --node n1 --no-require-hits --then '$daemon'\"" "run.command = '$1'"
   }
   ends 0 ending true
   has 0 987
@@ -87,7 +87,7 @@ test_what_node_commands_and_then_start_keeps_running() {
 
 test_a_nested_run_still_restores_its_nodes() {
   set_up
-  nodes 1 "commands = { kill = 'true', start = 'sleep 0.5; sleep 986 >/dev/null 2>&1 &' }"
+  nodes 1 "check.command = 'test ! -e off', commands = { kill = 'touch off', start = 'rm off; sleep 0.5; sleep 986 >/dev/null 2>&1 &' }"
   echo 'steps = [{ kill = "n1" }, { run.command = "setsid sleep 987 & kill -KILL $PPID" }]' | cat - nodes.toml >inner.toml
   ends 0 scenario 'run = { command = "playdead run inner.toml --privileged", exit = 137 }'
   eventually has 1 986
@@ -145,7 +145,7 @@ while True: threading.Thread(target=serve, args=[relay.accept()[0]]).start()
 END
   spawn 1 relay python3 relay.py
   eventually test -S relay
-  echo "nodes.n1 = { via = 'python3 relay.py', commands = { kill = 'true', start = 'sleep 986 >/dev/null 2>&1 &' } }" >nodes.toml
+  echo "nodes.n1 = { via = 'python3 relay.py', check.command = 'test ! -e off', commands = { kill = 'touch off', start = 'rm off; sleep 986 >/dev/null 2>&1 &' } }" >nodes.toml
   playdead() { unshare --pid --fork --mount-proc bash -o pipefail -c '"$PLAYDEAD" "$@" 2>&1 | cat' - "$@"; }
   ending() {
     rm -f a.up a.down
@@ -182,7 +182,7 @@ test_a_background_command_must_exit_within_its_time_limit() {
   ends 3 background 'echo $$ >shell; sleep 987' 500ms "$is_gone"
   says "still running after"
   has 0 987
-  ends 0 background 'sleep 987' 1h
+  ends 0 scenario 'run = { command = "echo up; sleep 987", background = true, output = "up", within = "1h" }' 'sleep = "0s"'
   rm shell
   ends 0 background 'echo $$ >shell' 2s "$is_gone" 'sleep = "2s"'
 }

@@ -44,7 +44,7 @@ test_a_storm_fails_if_its_command_exits_during_the_only_fault() {
 }
 
 # tier: slow
-test_require_hits_spares_only_the_fault_that_the_commands_exit_cut_short() {
+test_only_the_fault_that_the_commands_exit_cut_short_needs_no_hit() {
   cat >client <<'END'
 await_fault() { until [ "$(grep -c '"event":"fault"' "$1/events.jsonl")" -ge "$2" ]; do sleep 0.05; done; }
 await_fault "$1" 1
@@ -53,7 +53,7 @@ until grep -q '"event":"healed"' "$1/events.jsonl"; do sleep 0.05; done
 await_fault "$1" $(($(grep -c '"event":"fault"' "$1/events.jsonl") + 1))
 END
   two_faults() {
-    playdead storm --nodes nodes.toml --seed 1 --privileged --kinds dead-host --every 5s --require-hits --out "$1" -- \
+    playdead storm --nodes nodes.toml --seed 1 --privileged --kinds dead-host --every 5s --out "$1" -- \
       sh client "$1"
   }
   ends 0 two_faults busy
@@ -101,17 +101,17 @@ test_a_storm_without_a_command_fails_if_every_fault_was_overdue() {
 }
 
 # tier: slow
-test_require_hits_fails_a_storm_whose_fault_matched_no_packet() {
+test_a_storm_fails_if_a_fault_matched_no_packet() {
   one_fault="until grep -q '\"event\":\"healed\"' o/events.jsonl; do sleep 0.05; done"
-  ends 0 storm --every 1s -- sh -c "$one_fault"
+  ends 0 storm --every 1s --no-require-hits -- sh -c "$one_fault"
   says "note: the storm injected " " of 3599 planned faults"
   grep -q "^Note: the storm injected $(grep -c '"event":"healed"' o/events.jsonl) of 3599 planned faults" o/summary.md
-  ends 3 storm --every 1s --require-hits -- sh -c "$one_fault"
+  ends 3 storm --every 1s -- sh -c "$one_fault"
   says "FAILED step" "matched no packets"
   junit_fails_with "matched no packets"
-  ends 7 storm --every 1s --require-hits -- sh -c "$one_fault; exit 7"
+  ends 7 storm --every 1s -- sh -c "$one_fault; exit 7"
   for host in 1 2; do spawn "$host" ping ping -i 0.01 "10.0.0.$((3 - host))"; done
-  ends 0 storm --every 1s --for 4s --require-hits
+  ends 0 storm --every 1s --for 4s
 }
 
 test_the_record_has_the_command_that_replays_the_storm() {

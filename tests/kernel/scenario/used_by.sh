@@ -25,15 +25,15 @@ becomes "n1:yes/.* n2:yes/"
 
 # pick_for COMMAND: runs the command on this host, and writes the member that it uses to the file `picked`.
 pick_for() {
-  scenario "name = 'app', run = { background = true, command = '$1' }" \
-    'pick = { as = "member", used-by = "app" }' 'fault = "dead-host {{member}} --node app"' \
+  scenario "name = 'app', run = { background = true, keeps-running = true, command = '$1' }" \
+    'pick = { as = "member", used-by = "app" }' 'fault = "dead-host {{member}} --node app --no-require-hits"' \
     'run.command = "echo {{member}} >picked"'
 }
 
 test_the_member_that_sends_data_is_found_in_another_session_and_namespace() {
   echo 'exec 3<>/dev/tcp/10.0.0.1/7000 4<>/dev/tcp/fd00::2/7000; echo >&4; cat <&4' >client
   ends 0 pick_for 'setsid -w ip netns exec n3 bash client'
-  says '"app" uses n2 (bytes received in 3 s: 0 from n1, ' "dead-host n2 --node app: ok"
+  says '"app" uses n2 (bytes received in 3 s: 0 from n1, ' "dead-host n2 --node app --no-require-hits: ok"
   [ "$(cat picked)" = n2 ]
 }
 

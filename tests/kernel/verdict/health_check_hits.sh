@@ -22,7 +22,6 @@ use_prefix() {
 run() {
   rm -rf out
   {
-    echo "require-hits = true"
     echo "telemetry = { ${telemetry:-from = \"n1\", every = \"20ms\"} }"
     echo "steps = ["
     printf '{ %s },\n' "$@"

@@ -177,7 +177,6 @@ test_a_probe_fails_on_what_it_did_not_expect_or_verify() {
   playdead $FAULT --netns n1
   ends 0 probe --strict
   playdead lossy 10.0.0.2 --percent 10 --name f --netns n1 --replace
-  ends 0 probe
-  ends 3 probe --strict
+  ends 3 probe
   says 'cannot verify f'
 }

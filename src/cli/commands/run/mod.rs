@@ -30,7 +30,7 @@ use crate::record::{Event, FORMAT, Record, RunResult, Stamped};
 use crate::recorded_run::{DryRun, Ended};
 use crate::render;
 use crate::scenario::{self, ScenarioContext, Storm};
-use crate::{shell, strict};
+use crate::shell;
 
 /// Signals this soon after the first are treated as duplicates, because timeout(1) signals both the process and its
 /// group.
@@ -44,9 +44,7 @@ pub(in crate::cli) fn run(selection: &Selection, args: &RunArgs, json: bool) -> 
 pub(in crate::cli) fn storm(selection: &Selection, args: &StormArgs, json: bool) -> Result<ExitCode> {
     let command = Some(shell_command(&args.command)?).filter(|command| !command.is_empty());
     let StormArgs { every, lasts, quiet_end, .. } = *args;
-    let require_hits = args.require_hits || strict::is_on();
-    let storm =
-        Storm { command, node: args.node.clone(), kinds: args.kinds.clone(), every, lasts, quiet_end, require_hits };
+    let storm = Storm { command, node: args.node.clone(), kinds: args.kinds.clone(), every, lasts, quiet_end };
     run_plan(selection, Path::new("storm"), Some(&storm), &args.play, json)
 }
 
@@ -89,9 +87,11 @@ fn run_plan(
             allow_lockout: args.allow_lockout,
             allow_host_network: args.allow_host_network,
         },
+        require_hits: args.hits.setting(),
+        is_strict: args.strict,
     };
     let mut context = ScenarioContext::load(options)?;
-    context.replay = storm.map(|_| replay::command(context.plan.seed));
+    context.replay = storm.map(|_| replay::command(context.plan.seed, context.scenario.strict));
     if args.pcap && context.cluster.has_remote_nodes() {
         return Err(Usage("--pcap cannot capture on remote nodes; remove --pcap".into()).into());
     }

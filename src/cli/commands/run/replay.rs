@@ -5,10 +5,10 @@ use std::ffi::OsString;
 use crate::linux::rights::is_started_for_other_user;
 use crate::mask::mask;
 use crate::session::sudo::command_line;
-use crate::{shell, strict};
+use crate::shell;
 
 /// This process's command line with the seed. It saves no record, because `--out` needs an empty directory.
-pub(super) fn command(seed: u64) -> String {
+pub(super) fn command(seed: u64, is_strict: bool) -> String {
     let mut words: Vec<OsString> = is_started_for_other_user().then(|| "sudo".into()).into_iter().collect();
     let mut given = std::env::args_os().peekable();
     while let Some(word) = given.next_if(|word| word != "--") {
@@ -20,7 +20,7 @@ pub(super) fn command(seed: u64) -> String {
         }
     }
     // The variable is not part of the command line.
-    if strict::is_on() && !words.contains(&"--strict".into()) {
+    if is_strict && !words.contains(&"--strict".into()) {
         words.push("--strict".into());
     }
     words.extend(["--seed".into(), seed.to_string().into()].into_iter().chain(given));

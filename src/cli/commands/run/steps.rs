@@ -8,7 +8,7 @@ use crate::cli::args::parse::{InvalidLine, parse};
 use crate::cli::args::{CommitArgs, FaultCommand, TlsArgs, Verb};
 use crate::error::Usage;
 use crate::fault::{Lifetime, PartitionRequest, ProgramScope};
-use crate::scenario::{FaultStep, ProbeStep, StepParser, StepRequest, Then, step_seed};
+use crate::scenario::{FaultStep, PartitionStep, ProbeStep, StepParser, StepRequest, Then, step_seed};
 
 pub(super) const PARSER: StepParser = StepParser { injection, probe };
 
@@ -30,7 +30,8 @@ fn injection(text: &str, seed: u64) -> Result<StepRequest> {
         if args.node.is_some() {
             bail!(unsupported("--node", "a partition acts on the nodes in its groups"));
         }
-        return Ok(StepRequest::Partition(PartitionRequest { lifetime, ..args.request() }));
+        let request = PartitionRequest { lifetime, ..args.request() };
+        return Ok(StepRequest::Partition(PartitionStep { request, require_hits: args.commit.hits.setting() }));
     }
     let FaultCommand { kind, args, then } = verb.fault().ok_or_else(not_a_fault)?;
     let mut request = args.request(kind);
@@ -53,6 +54,7 @@ fn injection(text: &str, seed: u64) -> Result<StepRequest> {
         then,
         selectors: args.place.selectors(),
         seed: args.commit.seed(),
+        require_hits: args.commit.hits.setting(),
     }))
 }
 

@@ -58,7 +58,7 @@ test_an_alarm_fails() {
   fails_only_if_strict 'alarm NOSPACE'
   ends 3 quorum --wait 1s --timeout 10s
   says 'timed out: the cluster rejects writes (alarm NOSPACE)'
-  session_code() { playdead session <<<"{\"do\": \"quorum\", \"nodes\": \"nodes.toml\"$1}" | jq .ok.code; }
+  session_code() { playdead session <<<"{\"do\": \"quorum\", \"members\": [\"n1\"]$1}" | jq .ok.code; }
   [ "$(session_code '')/$(session_code ', "wait": "1s"')" = 0/3 ]
   ends 3 playdead quorum etcd://10.0.0.1:2379 --strict --json
   jq -e '.problems == ["the cluster rejects writes (alarm NOSPACE)"]' <<<"$said"

@@ -78,7 +78,7 @@ test_a_stopped_or_hung_process_is_not_live() {
   nodes 2 'check = "tcp", client-port = 8080'
   playdead hung-process 10.0.0.1:8080 --netns n1
   becomes "n1:no/\w+ n1:no/\w+ n2:yes" $both_views
-  playdead heal --netns n1
+  playdead heal --no-require-hits --netns n1
 
   spawn 1 mute /usr/bin/python3 -c 'import socket; s = socket.create_server(("", 9)); held = list(iter(s.accept, None))'
   nodes 1 'check = "tcp", client-port = 9'
@@ -214,7 +214,7 @@ test_verbose_logs_go_to_stderr_only() {
   hosts 1
   playdead -v --json dead-host 10.0.0.9 --netns n1 --name x 2>log | jq -en 'input.name == "x"'
   grep -q "committed x in n1" log
-  ends 0 playdead heal --netns n1
+  ends 0 playdead heal --netns n1 --no-require-hits
   [ "$said" = "healed x in n1" ]
 }
 

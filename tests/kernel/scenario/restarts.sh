@@ -67,14 +67,14 @@ test_status_marks_a_fault_that_a_restart_has_made_stale() {
   says "partition (STALE)" "split is stale"
   ends 3 playdead probe --timeout 50ms
   says "only 1 of its 2 namespaces"
-  playdead heal --everywhere
+  playdead heal --everywhere --no-require-hits
 
   playdead partition n1 n2 --nodes remote.toml --for 1h
   for scope in "" "--nodes remote.toml" "--nodes remote.toml --node n1"; do [ "$(stale $scope)" = null ]; done
   ./restart 2
   ends 0 stale --nodes remote.toml
   says "only 1 of its 2 namespaces"
-  playdead heal --everywhere
+  playdead heal --everywhere --no-require-hits
 
   playdead dead-host n2 --node n1 --nodes nodes.toml
   ./restart 22

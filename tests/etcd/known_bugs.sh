@@ -13,6 +13,7 @@ title=Title link=Link cause=Cause fault=Fault control=Control observation=saw bu
 program=bash namespaces=(a b) attempts=3 control_runs=2
 END
 cat >toy/scenario.toml <<'END'
+require-hits = true
 nodes = { a = { netns = "a" }, b = { netns = "b" } }
 steps = [
   { pick = { as = "value", command = "head -1 /run/plan/$ROLE; sed -i 1d /run/plan/$ROLE" } },

@@ -40,6 +40,10 @@ impl Runner<'_> {
             let Some(problem) = outages.get(node).and_then(why_unconfirmable) else { return Ok(()) };
             problems.push(problem);
         }
+        if !problems.is_empty() {
+            problems
+                .push("let it recover first, with `wait.live` or `wait.quorum`, or a longer --every in a storm".into());
+        }
         fail_with(&problems)
     }
 

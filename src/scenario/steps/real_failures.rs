@@ -244,9 +244,9 @@ pub(super) fn why_unconfirmable(Outage { node, confirmed_by, verb, before, .. }:
     let reason = if *confirmed_by == ConfirmedBy::Nothing {
         format!("the node has no `check`; set nodes.{node}.check")
     } else if before.is_running() == Some(false) {
-        format!("it was already down; start it first, and add `wait.live = \"{node}\"`")
+        "it was already down".to_owned()
     } else if before.responds == Some(false) && (*verb == Verb::Pause || !before.listens()) {
-        format!("its health check was already failing; wait for it first, e.g. with `wait.quorum = \"{node}\"`")
+        "its health check was already failing".to_owned()
     } else {
         return None;
     };

@@ -90,7 +90,7 @@ a_removed_member_does_not_count() {
   becomes "n1:yes/yes n2:yes/yes n3:no/no"
   ends 3 scenario 'wait = { steady = "1ms", within = "1s" }'
 
-  ends 0 scenario "wait.command = \"$(print_removal_of_m3)\"" 'wait = { steady = "100ms", quorum = "all", able = "all" }'
+  ends 0 scenario "wait.command = \"$(print_removal_of_m3)\"" 'wait = { steady = "100ms", quorum = "all", able = "all", no-quorum = "n3" }'
   ends 0 scenario 'wait.steady = "100ms"'
   ends 0 playdead quorum --nodes nodes.toml --wait 60s
   says "n3 (not in the member list)" "reaches 1 of 1"

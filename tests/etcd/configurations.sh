@@ -91,7 +91,7 @@ a_removed_member_does_not_count() {
   ends 3 scenario 'wait = { steady = "1ms", within = "1s" }'
 
   ends 0 scenario "wait.command = \"$(print_removal_of_m3)\"" 'wait = { steady = "100ms", quorum = "all", able = "all", no-quorum = "n3" }'
-  ends 0 scenario 'wait.steady = "100ms"'
+  ends 0 scenario 'wait = { steady = "100ms", no-quorum = "n3" }'
   ends 0 playdead quorum --nodes nodes.toml --wait 60s
   says "n3 (not in the member list)" "reaches 1 of 1"
 }

@@ -101,7 +101,7 @@ test_a_removed_member_does_not_count_until_it_is_added_again() {
   a_removed_member_does_not_count
   # The new entry has neither the name nor the address of a node.
   add="etcdctl --endpoints 10.0.0.1:2379 member add m3 --peer-urls http://localhost:12380"
-  ends 3 scenario 'wait.steady = "1ms"' "run.command = '$add'" 'expect.quorum = "all"'
+  ends 3 scenario 'wait = { steady = "1ms", no-quorum = "n3" }' "run.command = '$add'" 'expect.quorum = "all"'
   says "n3 has no quorum"
 }
 

@@ -90,8 +90,8 @@ a_removed_member_does_not_count() {
   becomes "n1:yes/yes n2:yes/yes n3:no/no"
   ends 3 scenario 'wait = { steady = "1ms", within = "1s" }'
 
-  ends 0 scenario "wait.command = \"$(print_removal_of_m3)\"" 'wait = { steady = "100ms", quorum = "all", able = "all" }'
-  ends 0 scenario 'wait.steady = "100ms"'
+  ends 0 scenario "wait.command = \"$(print_removal_of_m3)\"" 'wait = { steady = "100ms", quorum = "all", able = "all", no-quorum = "n3" }'
+  ends 0 scenario 'wait = { steady = "100ms", no-quorum = "n3" }'
   ends 0 playdead quorum --nodes nodes.toml --wait 60s
   says "n3 (not in the member list)" "reaches 1 of 1"
 }
@@ -101,7 +101,7 @@ test_a_removed_member_does_not_count_until_it_is_added_again() {
   a_removed_member_does_not_count
   # The new entry has neither the name nor the address of a node.
   add="etcdctl --endpoints 10.0.0.1:2379 member add m3 --peer-urls http://localhost:12380"
-  ends 3 scenario 'wait.steady = "1ms"' "run.command = '$add'" 'expect.quorum = "all"'
+  ends 3 scenario 'wait = { steady = "1ms", no-quorum = "n3" }' "run.command = '$add'" 'expect.quorum = "all"'
   says "n3 has no quorum"
 }
 
@@ -117,7 +117,7 @@ test_a_running_member_stops_counting_when_it_is_removed() {
   for i in 1 2 3; do start_etcd $i 3 --strict-reconfig-check=false; done
   becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
   ends 0 scenario 'wait.steady = "1ms"' 'partition = "--isolate n3"' 'wait.quorum = ["n1", "n2"]' \
-    "wait.command = \"$(print_removal_of_m3)\"" 'wait.steady = "100ms"' 'expect.live = "n3"'
+    "wait.command = \"$(print_removal_of_m3)\"" 'wait = { steady = "100ms", no-quorum = "n3" }' 'expect.live = "n3"'
 }
 
 # tier: slow

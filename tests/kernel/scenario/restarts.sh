@@ -41,7 +41,6 @@ test_a_restart_that_ends_a_fault_fails_require_hits() {
   says "ended early: node n2 moved from 10.0.0.2 to 10.0.0.22"
 
   nodes 2 'commands.start = "./restart 2"'
-  echo 'require-hits = true' >>nodes.toml
   ends 3 scenario 'partition = "n1 n2"' "run.command = '$traffic; true'" 'start = "n2"'
   says "ended early"
   expired='playdead status --json | jq -en "all(input.faults[]; .active == false)"'
@@ -68,14 +67,14 @@ test_status_marks_a_fault_that_a_restart_has_made_stale() {
   says "partition (STALE)" "split is stale"
   ends 3 playdead probe --timeout 50ms
   says "only 1 of its 2 namespaces"
-  playdead heal --everywhere
+  playdead heal --everywhere --no-require-hits
 
   playdead partition n1 n2 --nodes remote.toml --for 1h
   for scope in "" "--nodes remote.toml" "--nodes remote.toml --node n1"; do [ "$(stale $scope)" = null ]; done
   ./restart 2
   ends 0 stale --nodes remote.toml
   says "only 1 of its 2 namespaces"
-  playdead heal --everywhere
+  playdead heal --everywhere --no-require-hits
 
   playdead dead-host n2 --node n1 --nodes nodes.toml
   ./restart 22

@@ -83,7 +83,6 @@ fn dispatch(Cli { json, verbose, strict: is_strict, mut verb }: Cli) -> Result<E
         logging::enable();
     }
     verb.set_strict(is_strict);
-    strict::set(is_strict && !matches!(verb, Verb::Drill(_)));
     if let Some(args) = verb.fault_args_mut() {
         args.load_peers()?;
     }

@@ -75,9 +75,6 @@ impl RootSession {
         let root = Self { client: Mutex::new(client), held };
         // An older playdead rejects this request, and then also those that depend on it.
         let _ = root.call::<IgnoredAny>(&RelayRequest { engines: EngineEnvironment::current() });
-        if strict::is_on() {
-            root.make_strict()?;
-        }
         Ok(Arc::new(root))
     }
 

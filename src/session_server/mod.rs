@@ -34,10 +34,10 @@ use crate::linux::container::EngineEnvironment;
 use crate::linux::rights::is_started_for_other_user;
 use crate::linux::timer;
 use crate::ops::{self, TargetSelector, Targets};
+use crate::record;
 use crate::session::engines::RelayRequest;
 use crate::session::protocol::{Notice, Request, nanos};
 use crate::session::{Capabilities, sudo};
-use crate::{record, strict};
 
 /// Serves requests until stdin closes. Those without a target act on `selectors`.
 pub(crate) fn run(
@@ -164,7 +164,6 @@ impl Session {
                 self.channel.leave_engines_to_client();
                 caller::restrict_engines(engines);
                 // The caller decides, whatever root's environment says.
-                strict::set(false);
                 self.is_strict = false;
                 Value::Null
             }
@@ -176,7 +175,6 @@ impl Session {
                 self.home.label = name;
                 self.has_controller = true;
                 // The controller decides, whatever this host's environment says.
-                strict::set(false);
                 self.is_strict = false;
                 json!(scheduled::hello(&target.ns)?)
             }
@@ -202,7 +200,6 @@ impl Session {
         if let Some(field) = request.keys().find(|field| *field != "do") {
             bail!(Usage(format!("unknown field {field:?}; a strict request has no fields")));
         }
-        strict::set(true);
         self.is_strict = true;
         Ok(json!({}))
     }

@@ -14,7 +14,6 @@ use super::target::take_selector;
 use crate::error::shell_code;
 use crate::session::protocol::Request;
 use crate::session::sudo::RootSession;
-use crate::strict;
 
 /// `sudo` starts the root session. Returns its exit code.
 pub(super) fn run(sudo: Command, mut is_strict: bool) -> Result<ExitCode> {
@@ -54,7 +53,6 @@ fn handle(
     let reply = root.call(&request)?;
     // This process judges `quorum` itself.
     if let Some(Request::Strict {}) = kind {
-        strict::set(true);
         *is_strict = true;
     }
     Ok(reply)

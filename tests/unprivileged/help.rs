@@ -124,7 +124,7 @@ fn explain_prints_rules_only_with_verbose() {
 fn short_help_starts_with_common_options_and_omits_rare_ones() {
     let help = stdout("dead-host -h");
     let options = listed_options(&help);
-    assert_eq!(options[..3], ["--for", "--hold", "--require-hits"]);
+    assert_eq!(options[..3], ["--for", "--hold", "--no-require-hits"]);
     assert!(options.contains(&"--container") && !options.contains(&"--cacert"), "{help}");
 }
 

@@ -194,7 +194,8 @@ pub(crate) struct CommitArgs {
     /// Heal after this long (e.g. 500ms, 30s, 2m).
     ///
     /// On its own, --for makes the kernel expire the fault, and playdead exits at once. Without --for, --hold or
-    /// COMMAND, a fault lasts until `playdead heal`. Faults on remote nodes require one of the three.
+    /// COMMAND, a fault lasts until `playdead heal`. Faults on remote nodes require one of the three. To check the hits
+    /// of a fault that no process holds, run `playdead heal NAME` before it expires.
     ///
     /// With --hold or COMMAND, playdead itself heals the fault after this long, or earlier if either ends. COMMAND
     /// keeps running after the fault is healed. The time counts from the injection.
@@ -202,7 +203,8 @@ pub(crate) struct CommitArgs {
     pub(crate) lease: Option<Duration>,
     /// Stay in the foreground and heal on exit (Ctrl-C).
     ///
-    /// The fault is removed even if playdead is killed. SIGHUP is ignored under nohup.
+    /// playdead then exits with 3 if the fault had no hits or ended early, unless you give --no-require-hits. The fault
+    /// is removed even if playdead is killed. SIGHUP is ignored under nohup.
     #[arg(long, conflicts_with = "command")]
     pub(crate) hold: bool,
     #[command(flatten)]
@@ -259,6 +261,9 @@ pub(crate) struct CommitArgs {
     /// Allow blocking your SSH connection, default gateway or DNS server.
     ///
     /// The fault expires after 10 minutes unless you give --for, --hold, --up or COMMAND.
+    ///
+    /// A remote host cannot confirm a fault that cuts the login to it. With only --for, playdead then exits with 3,
+    /// unless you give this option.
     #[arg(long, help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) allow_lockout: bool,
     /// Allow targeting a container that uses the host's network.
@@ -371,8 +376,11 @@ pub(crate) struct FlapArgs {
 pub(crate) struct CommandArgs {
     /// Command whose exit ends the fault. Runs here, not in a --container (see --inside).
     ///
-    /// By default, COMMAND runs in the network namespace where playdead was started. playdead passes on its exit code
-    /// and prints its own output to stderr.
+    /// By default, COMMAND runs in the network namespace where playdead was started, and playdead prints its own output
+    /// to stderr. If playdead is killed, COMMAND and its descendants get SIGTERM, and SIGKILL after 2 seconds.
+    ///
+    /// If COMMAND fails, playdead passes on its exit code. Otherwise it exits with 3 if the fault had no hits or ended
+    /// early, unless you give --no-require-hits.
     ///
     /// Start playdead without sudo to run COMMAND with your user, PATH and environment. playdead then manages the rules
     /// through `sudo playdead session`, which may prompt for a password on a terminal. If sudo refuses, playdead prints

@@ -7,11 +7,11 @@ pub(crate) struct HitArgs {
     /// Do not fail if the fault had no hits or ended early.
     ///
     /// By default, playdead exits with 3 unless the fault lasted as planned and a program ran into it (see
-    /// docs/understand/verdicts.md). If playdead itself failed to keep the fault active, it exits with 3 even with this
-    /// option.
+    /// docs/understand/verdicts.md). With this option, a later `playdead heal` does not judge the fault either. If
+    /// playdead itself failed to keep the fault active, it still exits with 3.
     #[arg(long, overrides_with = "require_hits")]
     no_require_hits: bool,
-    /// Override --no-require-hits.
+    /// Override an earlier --no-require-hits.
     #[arg(long, overrides_with = "no_require_hits", hide_short_help = true)]
     require_hits: bool,
 }

@@ -78,7 +78,7 @@ pub(crate) use storm::StormArgs;
 
 playdead calls sudo itself, or prints the command to run if it needs a sudo prefix.
 Exit codes: 0 success, 1 error, 2 invalid usage, 3 expectation not met,
-4 missing privileges or kernel support. COMMAND's exit code is passed on.")]
+4 missing privileges or kernel support. A failing COMMAND keeps its exit code.")]
 #[command(after_long_help = "Examples:
   playdead dead-host 10.0.0.12 -- ./test
   playdead dead-process db1:5432 --for 30s
@@ -87,7 +87,7 @@ Exit codes: 0 success, 1 error, 2 invalid usage, 3 expectation not met,
 playdead calls sudo itself for the rules, and runs COMMAND as you. Whatever needs a sudo prefix,
 such as lab or a scenario on local nodes, exits with 4 and prints the command to run.
 
-Exit codes (with `-- COMMAND`, the command's exit code is passed on):
+Exit codes (if `-- COMMAND` fails, its exit code is passed on):
   0  success
   1  error
   2  invalid usage
@@ -212,15 +212,15 @@ Examples:
     /// rules were committed, and TIMER DELAY is the part of DELAY spent waiting for the timer to fire. Drift is the
     /// median DELAY of the last tenth of the transitions minus that of the first tenth.
     ///
-    /// Exits with 0 after a signal, or with the exit code of COMMAND if there is one. Exits with 3 if playdead stalled
-    /// and failed to keep the fault active.
+    /// If COMMAND fails, playdead passes on its exit code. Otherwise it exits with 3 if the fault had no hits or ended
+    /// early (see --no-require-hits), or if playdead stalled and failed to keep the fault active.
     #[command(override_usage = "playdead flap <KIND> [PEER]... --up <DURATION> --down <DURATION> [OPTIONS]")]
     #[command(after_help = "Examples:
   playdead flap dead-host 10.0.0.12 --up 10s --down 2s --cycles 5
   playdead flap partition a b,c --up 10s --down 2s --for 1m
   playdead flap dead-process --help")]
     Flap,
-    /// Remove faults.
+    /// Remove faults, and check that they had hits.
     ///
     /// By default, heal covers the current network namespace and the nodes of the lab. Faults in other namespaces are
     /// reported and stay active; select a target or use --everywhere to remove them.
@@ -228,12 +228,17 @@ Examples:
     /// To heal a held fault, such as one with --hold or `-- COMMAND`, playdead sends SIGTERM to the process that holds
     /// it. This also ends its COMMAND, session or scenario and removes its other faults.
     ///
-    /// Exits with 3 if a given peer is still affected by a fault, or if a name matches no fault while others are
-    /// active.
+    /// After healing, playdead exits with 3 if a fault had no hits or was damaged or stale, or if a fault that you name
+    /// had expired or was not active. Without names, having nothing to heal is no failure. Faults injected with
+    /// --no-require-hits and single sides of a partition are not judged. In a cleanup step, add --no-require-hits.
+    ///
+    /// Even with that option, it exits with 3 if a given peer is still affected by a fault, or if a name matches no
+    /// fault while others are active.
     #[command(alias = "undo")]
     #[command(after_help = "Examples:
-  playdead heal
-  playdead heal 10.0.0.12 --container client")]
+  playdead heal outage
+  playdead heal 10.0.0.12 --container client
+  playdead heal --no-require-hits")]
     Heal(HealArgs),
     /// Set a new expiry time for a fault injected with --for.
     #[command(after_help = "Examples:
@@ -256,8 +261,8 @@ Examples:
     /// With a peer, probe tries TCP, UDP and ping and prints each outcome. Add --expect to assert a kind of failure.
     ///
     /// Without a peer, probe checks each active fault. It exits with 3 if a fault behaves unexpectedly, is leaking
-    /// traffic or has expired, and with 1 if a check is inconclusive. For lossy faults and some --direction faults, it
-    /// only prints the packet counters. For slow faults, it checks only the minimum round-trip time.
+    /// traffic, has expired or cannot be verified, like a lossy fault; select other faults with --fault. It exits with
+    /// 1 if a check is inconclusive. For slow faults, it checks only the minimum round-trip time.
     ///
     /// The kernel rate-limits ICMP errors, so a probe that misses an expected error is retried after 6 seconds.
     #[command(alias = "verify")]
@@ -313,7 +318,7 @@ Examples:
     /// healed, processes left by its steps are stopped, and paused, unplugged or killed nodes are restored. Faults on
     /// remote nodes do not need --for.
     ///
-    /// Exits with 3 if an expectation is not met.
+    /// Exits with 3 if an expectation is not met, or if a fault had no hits or ended early.
     #[command(
         after_help = "Example scenarios are in scripts/scenarios of the source tree, and the .deb installs them in
 /usr/share/doc/playdead/examples/scenarios.
@@ -334,7 +339,7 @@ Examples:
   sudo playdead storm --for 5m -- ./test
   sudo playdead storm --kinds kill,pause --every 1s --seed 7 --out record -- ./test")]
     Storm(StormArgs),
-    /// Clean up after a scenario run that was killed.
+    /// Clean up after a playdead that was killed.
     #[command(hide = true)]
     Guard,
     /// Run the COMMAND of an unprivileged playdead with --inside.

@@ -2,17 +2,17 @@
 
 use clap::Arg;
 
-pub(super) const GENERAL: &str = "Fail if a test proves nothing (or set PLAYDEAD_STRICT=1)";
+pub(super) const GENERAL: &str = "Apply the strictest checks (or set PLAYDEAD_STRICT=1)";
 
-pub(super) const FAULT: &str = "Exit with 3 if the fault had no hits or ended early
+pub(super) const FAULT: &str = "Require hits even with --no-require-hits
 
-Applies with COMMAND, --hold or flap. Otherwise, end the test with `playdead heal NAME --strict`. Every remote host must \
-confirm the fault. PLAYDEAD_STRICT=1 has the same effect, but sudo drops it.";
+Every remote host must also confirm the fault, even with --allow-lockout. PLAYDEAD_STRICT=1 has the same effect, but \
+sudo drops it.";
 
-pub(super) const HEAL: &str = "Heal, then exit with 3 unless every fault was tested
+pub(super) const HEAL: &str = "Also exit with 3 if a fault had expired, or there is nothing to heal
 
-Fails if a fault had no hits, had expired, or was damaged or stale, or if there is nothing to heal. Omit it in a cleanup \
-step.";
+Judges every fault, including one side of a partition, and overrides --no-require-hits. PLAYDEAD_STRICT=1 has the same \
+effect, but sudo drops it.";
 
 pub(super) const QUORUM: &str = "Exit with 3 unless every member is healthy
 

@@ -15,7 +15,7 @@ jobs:
 
       - name: A client times out on a dead host
         run: |
-          playdead dead-host 127.0.0.9 --strict -- \
+          playdead dead-host 127.0.0.9 -- \
             sh -c 'timeout 10 curl -sS --max-time 3 http://127.0.0.9:8000/; test $? = 28'
 
       - name: Install etcd
@@ -25,7 +25,7 @@ jobs:
 
       # drill starts and removes its own cluster.
       - name: The service survives the loss of etcd
-        run: playdead drill --etcd --strict --jobs 4 --every 500ms --out record --request ./works.sh -- ./service
+        run: playdead drill --etcd --jobs 4 --every 500ms --out record --request ./works.sh -- ./service
 
       - name: Show the drill's summary
         if: always() && hashFiles('record/summary.md') != ''
@@ -44,7 +44,7 @@ jobs:
       # The client runs for a second, because a single put may finish before it has dialled etcd1.
       - name: An etcd client fails over to another member
         run: |
-          sudo playdead dead-host etcd1 --node agent --strict --inside -- \
+          sudo playdead dead-host etcd1 --node agent --inside -- \
             etcdctl --endpoints etcd1:2379,etcd2:2379,etcd3:2379 lock demo sleep 1
 
       - name: Remove the cluster

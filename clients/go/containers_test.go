@@ -83,7 +83,7 @@ func TestContainerThatRestartsOrIsRemoved(t *testing.T) {
 }
 
 func TestContainerOfAPod(t *testing.T) {
-	fault := playdead.DeadHost(t, "127.0.0.9", playdead.Pod("default/web"))
+	fault := playdead.DeadHost(t, "127.0.0.9", playdead.Pod("default/web"), playdead.NoRequireHits())
 	if text, err := playdead.Shared(t).Status(playdead.Container("web")); !strings.Contains(text, fault.Name) {
 		t.Error(text, err)
 	}

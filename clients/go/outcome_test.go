@@ -98,8 +98,8 @@ func TestIdenticalFaultsOfTwoTestsAreSeparate(t *testing.T) {
 }
 
 func TestIdenticalLeasedFaultsOfTwoTestsAreSeparate(t *testing.T) {
-	first := playdead.DeadHost(t, discard, playdead.For(time.Hour))
-	t.Run("second", func(t *testing.T) { playdead.DeadHost(t, discard, playdead.For(time.Hour)) })
+	first := playdead.DeadHost(t, discard, playdead.For(time.Hour), playdead.NoRequireHits())
+	t.Run("second", func(t *testing.T) { playdead.DeadHost(t, discard, playdead.For(time.Hour), playdead.NoRequireHits()) })
 	send(t, 2)
 	if hits := first.Hits(); hits != 2 {
 		t.Error(hits)
@@ -109,21 +109,21 @@ func TestIdenticalLeasedFaultsOfTwoTestsAreSeparate(t *testing.T) {
 func TestIdenticalPartitionsOfTwoTestsAreSeparate(t *testing.T) {
 	client, server := hosts(t)
 	groups := [][]string{{client}, {server}}
-	first := playdead.Partition(t, groups)
-	t.Run("second", func(t *testing.T) { playdead.Partition(t, groups) })
+	first := playdead.Partition(t, groups, playdead.NoRequireHits())
+	t.Run("second", func(t *testing.T) { playdead.Partition(t, groups, playdead.NoRequireHits()) })
 	hit(t, client, first)
 }
 
 func TestIdenticalFaultRestartsWithALeaseOrOutsideTests(t *testing.T) {
-	old := playdead.DeadHost(t, discard, playdead.For(time.Hour))
-	if successor := playdead.DeadHost(t, discard, playdead.For(time.Hour)); successor.Name != old.Name {
+	old := playdead.DeadHost(t, discard, playdead.For(time.Hour), playdead.NoRequireHits())
+	if successor := playdead.DeadHost(t, discard, playdead.For(time.Hour), playdead.NoRequireHits()); successor.Name != old.Name {
 		t.Error(old.Name, successor.Name)
 	}
 	if err := old.Fault.Renew(time.Minute); err == nil || !strings.Contains(err.Error(), "has ended") {
 		t.Error(err)
 	}
-	held := playdead.DeadHost(t, "127.0.0.10")
-	successor, err := playdead.Shared(t).Inject("dead-host", []string{"127.0.0.10"})
+	held := playdead.DeadHost(t, "127.0.0.10", playdead.NoRequireHits())
+	successor, err := playdead.Shared(t).Inject("dead-host", []string{"127.0.0.10"}, playdead.NoRequireHits())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +142,7 @@ func TestLostFaultFailsWithoutRequireHits(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer session.Close()
-	fault, err := session.Inject("dead-host", []string{discard})
+	fault, err := session.Inject("dead-host", []string{discard}, playdead.NoRequireHits())
 	if err != nil {
 		t.Fatal(err)
 	}

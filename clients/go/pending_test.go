@@ -87,7 +87,7 @@ func TestFaultOutsideATestIsJudgedByHeal(t *testing.T) {
 func TestOnlyABinaryThatKnowsTheFieldsGetsThem(t *testing.T) {
 	for capability, expected := range map[string]string{"later": "optional later later", "scope": "heal"} {
 		expectEvents(t, capability, expected, func(t testing.TB, session *playdead.Session, _ func(string)) {
-			playdead.DeadProcess(t, discard, playdead.Using(session))
+			playdead.DeadProcess(t, discard, playdead.Using(session), playdead.NoRequireHits())
 		})
 	}
 }

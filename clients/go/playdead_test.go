@@ -60,7 +60,7 @@ func TestFaultEndsWithItsTest(t *testing.T) {
 	netns := playdead.Netns(client)
 	t.Run("dead host", func(t *testing.T) {
 		fault := playdead.DeadHost(t, "10.0.0.2", netns)
-		playdead.DeadHost(t, "10.0.0.2", playdead.Netns(server)).Heal()
+		playdead.DeadHost(t, "10.0.0.2", playdead.Netns(server), playdead.NoRequireHits()).Heal()
 		probe(t, client, "dead-host")
 		if fault.Hits() == 0 {
 			t.Fatal("no packet matched")
@@ -87,7 +87,7 @@ func TestFaultEndsWithItsTest(t *testing.T) {
 			t.Fatalf("took %v, dropped %d, matched %d", took, fault.Dropped(), fault.Hits())
 		}
 		playdead.Slow(t, "10.0.0.3", playdead.SlowLink{Delay: time.Second, DelayJitter: 1500 * time.Microsecond,
-			Rate: 64_000, Reorder: 5, Duplicate: 1, Corrupt: 0.1}, netns)
+			Rate: 64_000, Reorder: 5, Duplicate: 1, Corrupt: 0.1}, netns, playdead.NoRequireHits())
 		options := "delay=1s,delay-jitter=1500us,rate=64kbit,reorder=5%,duplicate=1%,corrupt=0.1%"
 		if text := status(t, client); !strings.Contains(text, options) {
 			t.Fatal(text)
@@ -96,12 +96,12 @@ func TestFaultEndsWithItsTest(t *testing.T) {
 	t.Run("other kinds", func(t *testing.T) {
 		playdead.DeadProcess(t, "10.0.0.3:80", netns, playdead.Name("all-options"), playdead.For(time.Minute),
 			playdead.With("10.0.0.1"), playdead.Except("10.0.0.1:22"), playdead.Direction("to"), playdead.Proto("tcp"),
-			playdead.Connections("new"), playdead.ConnectsTo("5432", "8000-8010"))
-		playdead.HungProcess(t, "10.0.0.4:80", netns)
-		playdead.Hush(t, "10.0.0.5:80", netns, playdead.Except())
-		playdead.Unreachable(t, "10.0.0.6", netns)
-		playdead.Lossy(t, "10.0.0.7", 2.5, netns)
-		playdead.Rebooted(t, "10.0.0.8", netns)
+			playdead.Connections("new"), playdead.ConnectsTo("5432", "8000-8010"), playdead.NoRequireHits())
+		playdead.HungProcess(t, "10.0.0.4:80", netns, playdead.NoRequireHits())
+		playdead.Hush(t, "10.0.0.5:80", netns, playdead.Except(), playdead.NoRequireHits())
+		playdead.Unreachable(t, "10.0.0.6", netns, playdead.NoRequireHits())
+		playdead.Lossy(t, "10.0.0.7", 2.5, netns, playdead.NoRequireHits())
+		playdead.Rebooted(t, "10.0.0.8", netns, playdead.NoRequireHits())
 		text := status(t, client)
 		for _, expected := range []string{"all-options", "only to the peer", "with 10.0.0.1/32 except 10.0.0.1:22",
 			"hung-process", "hush", "unreachable host", "lossy 2.50%", "rebooted"} {
@@ -148,7 +148,7 @@ func TestURLsAndDurations(t *testing.T) {
 	client, _ := hosts(t)
 	t.Run("inject", func(t *testing.T) {
 		playdead.DeadProcess(t, "postgres://app:s3cret@10.0.0.2/app, redis://10.0.0.2", playdead.Netns(client),
-			playdead.Proto("TCP"), playdead.For(time.Hour+1500*time.Microsecond))
+			playdead.Proto("TCP"), playdead.For(time.Hour+1500*time.Microsecond), playdead.NoRequireHits())
 		text := status(t, client)
 		if !strings.Contains(text, "10.0.0.2:5432, 10.0.0.2:6379") || strings.Contains(text, "s3cret") {
 			t.Error(text)

@@ -110,7 +110,7 @@ func TestScopedFaultWithoutHitsListsContacts(t *testing.T) {
 			t.Fatal(contacts)
 		}
 	})
-	if contacts := playdead.DeadHost(t, discard).Contacted(); contacts != nil {
+	if contacts := playdead.DeadHost(t, discard, playdead.NoRequireHits()).Contacted(); contacts != nil {
 		t.Error("without a scope:", contacts)
 	}
 }

@@ -23,7 +23,7 @@ AS_NOBODY=1 PATH=$PWD:$PATH exec setpriv --reuid=nobody --regid=nogroup --clear-
 
 func TestSudoersLineInTheErrorMakesTheTestPass(t *testing.T) {
 	if os.Getenv("AS_NOBODY") != "" {
-		playdead.DeadHost(t, "127.0.0.9")
+		playdead.DeadHost(t, "127.0.0.9", playdead.NoRequireHits())
 		return
 	}
 	directory, err := filepath.EvalSymlinks(t.TempDir())

@@ -11,7 +11,7 @@ import (
 func TestUsingInjectsInTheNamespaceOfTheCommand(t *testing.T) {
 	client, _ := hosts(t)
 	session := playdead.Connect(t, "ip", "netns", "exec", client, "playdead", "session")
-	fault := playdead.DeadHost(t, "10.0.0.2", playdead.Using(session), playdead.Name("elsewhere"))
+	fault := playdead.DeadHost(t, "10.0.0.2", playdead.Using(session), playdead.Name("elsewhere"), playdead.NoRequireHits())
 	if there := status(t, client); !strings.Contains(there, "elsewhere") {
 		t.Error(there)
 	}

@@ -110,7 +110,7 @@ func TestSessionStartsNoGoroutine(t *testing.T) {
 		return
 	}
 	before := runtime.NumGoroutine()
-	playdead.DeadHost(t, discard).Heal()
+	playdead.DeadHost(t, discard, playdead.NoRequireHits()).Heal()
 	if after := runtime.NumGoroutine(); after != before {
 		t.Errorf("%d goroutines became %d", before, after)
 	}

@@ -24,16 +24,40 @@ fn directory(release: &str) -> String {
     format!("{}/tests/compat/{release}", env!("CARGO_MANIFEST_DIR"))
 }
 
+fn parse(text: &str) -> Vec<Value> {
+    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+/// How today's transcript differs from that of the release.
+#[track_caller]
+fn compare(release: &str, name: &str, today: &[Value]) -> Vec<String> {
+    let released = parse(&fs::read_to_string(format!("{}/{name}.expected.jsonl", directory(release))).unwrap());
+    assert!(!released.is_empty());
+    assert_eq!(released.len(), today.len(), "{}", Value::from(today));
+    let lines = released.iter().zip(today).zip(1..);
+    lines.flat_map(|((old, new), line)| differences(&format!("line {line}: "), old, new)).collect()
+}
+
 #[track_caller]
 fn check(release: &str, name: &str) {
-    let parse = |text: String| text.lines().map(|line| serde_json::from_str(line).unwrap()).collect::<Vec<Value>>();
-    let released = parse(fs::read_to_string(format!("{}/{name}.expected.jsonl", directory(release))).unwrap());
-    let today = parse(run(release, name));
-    assert!(!released.is_empty());
-    assert_eq!(released.len(), today.len(), "{}", Value::from(today.clone()));
-    let lines = released.iter().zip(&today).zip(1..);
-    let found: Vec<_> = lines.flat_map(|((old, new), line)| differences(&format!("line {line}: "), old, new)).collect();
+    let found = compare(release, name, &parse(&run(release, name)));
     assert!(found.is_empty(), "{release}/{name}.expected.jsonl:\n{}", found.join("\n"));
+}
+
+/// Every step runs as it did, but the run fails for lack of evidence, and each failure names its cure.
+#[track_caller]
+fn check_scenario_without_evidence(release: &str) {
+    let today = parse(&run(release, "scenario"));
+    let failures = today[1]["stdout"]["failed"].as_array().unwrap();
+    assert!(today[1]["code"] == 3 && !failures.is_empty(), "{release}: {}", today[1]);
+    for failure in failures {
+        let text = failure.as_str().unwrap();
+        assert!(text.contains("`keeps-running = true`") || text.contains("--no-require-hits"), "{release}: {text}");
+    }
+
+    let mut found = compare(release, "scenario", &today);
+    found.retain(|line| !["line 2: .code was", ".outcome was", ".failed was"].iter().any(|part| line.contains(part)));
+    assert!(found.is_empty(), "{release}/scenario.expected.jsonl:\n{}", found.join("\n"));
 }
 
 #[testkit::slow_test]
@@ -60,13 +84,13 @@ fn labs_of_older_releases_restart_with_their_data() {
 }
 
 #[testkit::slow_test]
-fn scenarios_of_older_releases_pass_and_their_records_keep_every_field() {
+fn scenarios_of_older_releases_run_and_their_records_keep_every_field() {
     check("08086de", "scenario");
     check("cef9f62", "scenario");
     check("27cbf08", "scenario");
-    check("2cadd90", "scenario");
-    check("f8d0fa19", "scenario");
-    check("8a23b548", "scenario");
+    check_scenario_without_evidence("2cadd90");
+    check_scenario_without_evidence("f8d0fa19");
+    check_scenario_without_evidence("8a23b548");
 }
 
 #[testkit::slow_test]

@@ -38,7 +38,7 @@ test_each_round_hits_the_node_that_is_leader_then() {
 
 # tier: slow
 test_a_watch_with_keepalives_recovers_beside_a_working_writer() {
-  drill 0 n1:2379 --node app --inside --down 3s --settle 2s --kinds forgotten -- sh -c '
+  drill 0 n1:2379 --node app --inside --notice-within 25s --settle 2s --kinds forgotten -- sh -c '
     etcdctl --endpoints 10.0.0.1:2379 --keepalive-time 10s --keepalive-timeout 2s watch key >/dev/null & exec ./writer 1'
 }
 

@@ -74,7 +74,7 @@ test_drill_says_why_a_service_does_not_start() {
 test_a_members_name_has_each_address_once() {
   local check='[ "$(getent ahosts etcd1 | grep -c STREAM)" = 2 ]'
   playdead lab up --etcd 1
-  ends 0 playdead dead-host 10.77.0.99 --node agent --inside -- sh -c "$check"
+  ends 0 playdead dead-host 10.77.0.99 --node agent --inside --no-require-hits -- sh -c "$check"
   echo "steps = [{ run = { node = 'agent', command = '$check' } }]" >scenario.toml
   ends 0 playdead run scenario.toml
   playdead lab down --purge
@@ -90,8 +90,8 @@ test_a_lab_has_the_host_name_and_no_proxy() {
   ends 0 playdead lab exec agent -- getent ahostsv4 "$HOSTNAME"
   says 10.77.0.10
   ends 0 playdead lab exec etcd1 -- "${health[@]}"
-  ends 0 playdead dead-host 10.77.0.99 --node etcd1 --inside -- "${health[@]}"
-  ends 0 as_tester playdead dead-host 10.77.0.99 --node etcd1 --inside -- "${health[@]}"
+  ends 0 playdead dead-host 10.77.0.99 --node etcd1 --inside --no-require-hits -- "${health[@]}"
+  ends 0 as_tester playdead dead-host 10.77.0.99 --node etcd1 --inside --no-require-hits -- "${health[@]}"
   echo "steps = [{ run = { node = 'etcd1', command = '${health[*]}' } }]" >scenario.toml
   ends 0 playdead run scenario.toml
   playdead lab down --purge

@@ -193,8 +193,8 @@ test_bad_input_gets_one_line_and_exit_code_2() {
 
   echo 'control_edit=s/absent//' >>toy/bug.sh
   refused 'control_edit changes nothing' ./toy
-  echo 'control_edit=/require-hits/d' >>toy/bug.sh
-  refused 'needs require-hits' ./toy
+  echo 'control_edit=/require-hits/s/true/false/' >>toy/bug.sh
+  refused 'must not set require-hits' ./toy
   echo 'control_edit=s/dead-host/dead-ghost/' >>toy/bug.sh
   ends 2 known_bug ./toy --check
   says 'the control scenario is not valid' dead-ghost

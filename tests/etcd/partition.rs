@@ -298,7 +298,7 @@ fn of_many_at_once_with_one_name_all_succeed() {
 #[test]
 fn a_partition_can_come_and_go_and_is_one_entry_of_status() {
     let lab = Lab::up(1);
-    let flap = "flap partition etcd1 agent --lab LAB --up 50ms --down 300ms --cycles 3";
+    let flap = "flap partition etcd1 agent --lab LAB --up 50ms --down 300ms --cycles 3 --no-require-hits";
     let output = lab.run(flap);
     let (said, notes) = (stdout_of(&output), String::from_utf8_lossy(&output.stderr));
     let missed = (1..=3).find(|missed| notes.contains(&format!("cycles skipped: {missed}"))).unwrap_or(0);

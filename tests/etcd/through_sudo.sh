@@ -23,7 +23,7 @@ test_leader_is_found_with_the_callers_certificate() {
   wait $!
 
   becomes 'n1:yes/yes n2:yes/yes n3:yes/yes leader:n'
-  ETCDCTL_CACERT=etcd.crt ends 0 as_tester playdead dead-host 'etcd://10.0.0.1:2379?others' -- true
+  ETCDCTL_CACERT=etcd.crt ends 0 as_tester playdead dead-host 'etcd://10.0.0.1:2379?others' --no-require-hits -- true
   says 'm2 (10.0.0.2), m3 (10.0.0.3)'
   ends 0 as_tester playdead quorum etcd://10.0.0.2:2379 --netns n1 --cacert etcd.crt --wait 60s
   says m1 m2 m3

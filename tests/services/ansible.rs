@@ -150,8 +150,8 @@ fn empty_or_ignored_options_never_widen_a_fault_or_a_heal() {
         - { args: { state: healed, peers: [] }, error: peers is empty }
         - { args: { state: healed, direction: to }, error: cannot select faults by direction }
     - playdead: { kind: dead-host, peers: 10.97.0.11, name: host }
-    - playdead: { state: healed, kind: hush, name: host, proto: tcp }
-    - playdead: { state: healed, kind: lossy }
+    - playdead: { state: healed, kind: hush, name: host, proto: tcp, require_hits: false }
+    - playdead: { state: healed, kind: lossy, require_hits: false }
 "#;
     hosts.write("empty/playbook.yml", playbook);
     let command = "ansible-playbook -vvv -i inventory.ini -M ../playdead/clients/ansible/library playbook.yml";
@@ -162,16 +162,11 @@ fn empty_or_ignored_options_never_widen_a_fault_or_a_heal() {
 }
 
 #[test]
-fn a_strict_heal_fails_unless_the_fault_was_tested() {
+fn a_heal_fails_unless_the_fault_was_tested() {
     let hosts = Hosts::up();
     hosts.write("empty/playbook.yml", include_str!("ansible_strict.yml"));
     let command = "ansible-playbook -i inventory.ini -M ../playdead/clients/ansible/library playbook.yml";
     let (code, output) = run(&hosts, command);
     assert_eq!(code, 0, "{output}");
     assert_eq!(hosts.listed("a"), "");
-
-    // The response of release 0.5.0.
-    hosts.pretend("a", "echo \"playdead: unexpected argument '--strict' found\" >&2\nexit 2\n");
-    let (code, output) = run(&hosts, &format!("ansible etcd1 {MODULE} -a 'state=healed strict=true'"));
-    assert!(code != 0 && output.contains("too old for strict"), "{output}");
 }

@@ -86,7 +86,7 @@ fn a_controller_that_is_cut_off_says_so_and_the_lease_heals() {
     let hosts = Hosts::up();
     let _listening = hosts.listen(&THREE);
     let nodes = hosts.nodes(&format!("[nodes.x]\nnetns = \"{}\"\n", hosts.ns("x")));
-    let output = hosts.run("x", &format!("--nodes {nodes} partition x,a b,c --for 20s"));
+    let output = hosts.run("x", &format!("--nodes {nodes} partition x,a b,c --for 20s --allow-lockout"));
     let (said, text) = (stderr_of(&output), String::from_utf8_lossy(&output.stdout).into_owned());
     assert_eq!(output.status.code(), Some(0), "{said}");
     // One that is a moment earlier than this host may still be heard.

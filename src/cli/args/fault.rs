@@ -210,9 +210,9 @@ pub(crate) struct CommitArgs {
     #[command(flatten)]
     pub(crate) flap: FlapArgs,
     #[command(flatten)]
-    pub(crate) run: CommandArgs,
-    #[command(flatten)]
     pub(crate) hits: HitArgs,
+    #[command(flatten)]
+    pub(crate) run: CommandArgs,
     /// The global `--strict`, or its variable.
     #[arg(skip)]
     pub(crate) strict: bool,

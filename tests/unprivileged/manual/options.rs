@@ -8,11 +8,10 @@ use super::page::{code_spans, pages, path, prose, read};
 use crate::help::{accepted_options, stdout, subcommands};
 
 /// Options of other programs that the text names without their command.
-const FOREIGN_OPTIONS: [&str; 7] =
-    ["--NAME", "--cap-add", "--device", "--endpoints", "--preserve-env", "--provider", "--unsafe-no-fsync"];
+const FOREIGN_OPTIONS: [&str; 8] =
+    ["--NAME", "--cap-add", "--device", "--endpoints", "--preserve-env", "--provider", "--rm", "--unsafe-no-fsync"];
 /// Options of `docker run`, which only the page about images names.
-const ENGINE_OPTIONS: [&str; 7] =
-    ["--env-file", "--health-*", "--network", "--no-healthcheck", "--pull", "--restart", "--rm"];
+const ENGINE_OPTIONS: [&str; 6] = ["--env-file", "--health-*", "--network", "--no-healthcheck", "--pull", "--restart"];
 
 /// The long options before the end of playdead's own arguments.
 fn options_in(arguments: &str) -> Vec<&str> {

@@ -233,8 +233,8 @@ fn check_commits(injected: &Injected, args: &CommitArgs) -> ExitCode {
         return ExitCode::SUCCESS;
     } else {
         out::error(&format!(
-            "{} did not confirm the fault, which cuts the login to it; spare that connection with --except, or accept \
-             this with --allow-lockout",
+            "{} did not confirm the fault, which cuts the login to it; spare that connection, or accept this with \
+             --allow-lockout",
             host.node
         ));
     }

@@ -1,5 +1,5 @@
-//! The variable of `--strict`. Only entry points read it. They pass it on in their requests, because a verdict must depend
-//! only on its arguments, and because sudo and ssh drop the variable.
+//! The variable of `--strict`. Only entry points read it. They pass it on in their requests, because a verdict must
+//! depend only on its arguments, and because sudo and ssh drop the variable.
 
 use crate::error::Usage;
 

@@ -99,11 +99,8 @@ func (s *Session) judgeAfterTests(t testing.TB) {
 			return
 		}
 		for _, fault := range s.faults {
-			if !fault.requiresHits && !s.isStrict {
-				continue
-			}
-			result, err := fault.read()
-			if err == nil {
+			result, err := fault.requestOutcome(false, false)
+			if err == nil && result.Fails {
 				err = result.problem()
 			}
 			verdict{failure: err}.report(t)

@@ -130,8 +130,8 @@ impl InjectedFault {
     ///
     /// # Errors
     /// Fails like [`finish`](Self::finish). Without the requirement of hits, it still fails, after healing, if a
-    /// container or pod has restarted, or if this process stalled for so long that traffic bypassed the fault. Drop such
-    /// a fault instead if the test restarts a container on purpose.
+    /// container or pod has restarted, or if this process stalled for so long that traffic bypassed the fault. Drop
+    /// such a fault instead if the test restarts a container on purpose.
     pub fn heal(self) -> Result<()> {
         if self.needs_verdict {
             return self.finish().map(drop);
@@ -158,7 +158,8 @@ impl InjectedFault {
     ///
     /// # Errors
     /// Fails if the kernel rejects the removal, or if flapping has failed. Also fails like
-    /// [`FaultOutcome::require_hits`], unless the fault was injected with `require_hits(false)`.
+    /// [`FaultOutcome::require_hits`], unless the fault was injected with `require_hits(false)`. Even then, it fails if
+    /// this process stalled for so long that traffic bypassed the fault.
     pub fn finish(mut self) -> Result<FaultOutcome> {
         self.heal_and_judge()
     }
@@ -170,7 +171,7 @@ impl InjectedFault {
         healed.evidence.count_noticed_closes();
 
         let outcome = FaultOutcome { name: self.name(), evidence: healed.evidence };
-        if needs_verdict {
+        if outcome.evidence.verdict().fails(needs_verdict) {
             outcome.require_hits()?;
         }
         Ok(outcome)

@@ -2,8 +2,8 @@
 //!
 //! A process belongs to a step if it is in the session of the step's shell, or has the run's [`MARKER`] in its
 //! environment. The session finds a process that has cleared or overwritten its environment, and the marker finds one
-//! that has called `setsid`. A child of such a process belongs to it too, unless it has both left the session and dropped
-//! the marker, as a guard does. Remote nodes are searched only for the marker.
+//! that has called `setsid`. A child in its parent's session belongs to the step too. Remote nodes are searched only
+//! for the marker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;

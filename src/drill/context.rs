@@ -138,6 +138,7 @@ impl Setup {
         dry_run: bool,
         sockets: &mut Sockets,
     ) -> Result<Prepared> {
+        // drill has its own evidence, so the commit need not wait for pending ACKs.
         let options = PrepareOptions {
             dry_run,
             is_step: true,

@@ -3,7 +3,7 @@
 //! No certificate has a common name. With authentication, etcd would accept that name in place of a login, and its JSON
 //! gateway would refuse the client.
 //!
-//! The client's key has mode 0644, because a container that mounts the file may run as any user. On the host, a private
+//! The client's key has mode 0644, because a container that mounts it may run as any user. On the host, a private
 //! directory above it admits only the service's user. The CA's key is never stored.
 
 use std::fs::{self, DirBuilder, File, Permissions};
@@ -19,6 +19,8 @@ use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa
 use super::layout::Layout;
 use super::nodes::tls_directory;
 
+const CA: &str = "ca";
+const PUBLIC_DIRECTORY: u32 = 0o755;
 const PUBLIC: u32 = 0o644;
 const SECRET: u32 = 0o600;
 const PRIVATE_DIRECTORY: u32 = 0o700;
@@ -49,16 +51,24 @@ impl Certificates {
     }
 
     pub(crate) fn ca(&self) -> PathBuf {
-        self.certificate("ca")
+        self.certificate(CA)
     }
 
     pub(crate) fn certificate(&self, holder: &str) -> PathBuf {
-        self.directory.join(format!("{holder}.crt"))
+        self.directory_of(holder).join(format!("{holder}.crt"))
     }
 
     pub(crate) fn key(&self, holder: &str) -> PathBuf {
-        let directory = if holder == Self::CLIENT { self.private_directory() } else { self.directory.clone() };
-        directory.join(format!("{holder}.key"))
+        self.directory_of(holder).join(format!("{holder}.key"))
+    }
+
+    /// The files that a client needs share a directory, which a container can mount.
+    fn directory_of(&self, holder: &str) -> PathBuf {
+        if [Self::CLIENT, CA].contains(&holder) {
+            self.private_directory().join("client")
+        } else {
+            self.directory.clone()
+        }
     }
 
     /// Lets this user read the client's key. Until then, only root can.
@@ -79,7 +89,11 @@ impl Certificates {
             let mode = directory.metadata()?.permissions().mode();
             fs::set_permissions(directory, Permissions::from_mode(mode | SEARCHABLE))?;
         }
-        DirBuilder::new().mode(PRIVATE_DIRECTORY).create(self.private_directory())
+        DirBuilder::new().mode(PRIVATE_DIRECTORY).create(self.private_directory())?;
+
+        let for_clients = self.directory_of(Self::CLIENT);
+        fs::create_dir(&for_clients)?;
+        fs::set_permissions(for_clients, Permissions::from_mode(PUBLIC_DIRECTORY))
     }
 
     fn issue_ca(&self) -> Result<Issuer<'static, KeyPair>> {

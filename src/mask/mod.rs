@@ -44,6 +44,7 @@ const TOKEN_SCHEMES: [&str; 3] = ["http", "https", "nats"];
 /// [`Masked`] works on whole lines, but splits a line that is longer than this.
 const MAX_LINE_BYTES: u64 = 1 << 20;
 const BLOCK_BYTES: u64 = 1 << 16;
+const MAX_PEM_BYTES: usize = 1 << 14;
 
 /// Returns `text` with each credential replaced by `***`.
 pub(crate) fn mask(text: &str) -> String {
@@ -69,6 +70,11 @@ impl<R: Read> Read for Masked<R> {
             let mut lines = Vec::new();
             self.source.by_ref().take(BLOCK_BYTES).read_to_end(&mut lines)?;
             self.source.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut lines)?;
+            while ends_in_pem(&lines) && (lines.len() as u64) < MAX_LINE_BYTES {
+                if self.source.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut lines)? == 0 {
+                    break;
+                }
+            }
             self.block = Cursor::new(mask_bytes(&lines));
         }
         self.block.read(buffer)
@@ -101,7 +107,10 @@ fn find_by_context(text: &[u8]) -> Vec<Range<usize>> {
     while at < text.len() {
         let secret = match text[at] {
             b':' if text[at..].starts_with(b"://") => in_url(text, at),
-            b':' => in_header(text, at).or_else(|| in_field(text, at)).or_else(|| in_yaml(text, at)),
+            b':' => in_header(text, at)
+                .or_else(|| in_field(text, at))
+                .or_else(|| in_yaml(text, at))
+                .or_else(|| in_new_user(text, at)),
             b'=' => in_assignment(text, at).or_else(|| in_field(text, at)),
             b'-' => in_client_option(text, at).or_else(|| in_option(text, at)).or_else(|| in_pem(text, at)),
             b'@' => in_go_dsn(text, last_end, at),
@@ -230,8 +239,26 @@ fn in_pem(text: &[u8], dash: usize) -> Option<Range<usize>> {
         return None;
     }
     let start = skip(text, label_end, |byte| b"-\r\n".contains(&byte));
-    let end = skip(text, start, |byte| byte.is_ascii_alphanumeric() || b"+/=\r\n\\".contains(&byte));
-    Some(start..end)
+    let is_in_body = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=\r\n\\".contains(&byte);
+
+    // Blanks are indentation, as in YAML, only in a whole key. Otherwise they may separate the words of a message.
+    let indented_end = skip(text, start, |byte| is_in_body(byte) || is_blank(byte));
+    let is_whole = text[indented_end..].starts_with(b"-----END ");
+    Some(start..if is_whole { indented_end } else { skip(text, start, is_in_body) })
+}
+
+/// Whether the text ends within a key or certificate in PEM format.
+fn ends_in_pem(text: &[u8]) -> bool {
+    let tail = String::from_utf8_lossy(&text[text.len().saturating_sub(MAX_PEM_BYTES)..]);
+    tail.rfind("-----BEGIN ") > tail.rfind("-----END ")
+}
+
+/// `user add NAME:SECRET` of etcdctl.
+fn in_new_user(text: &[u8], colon: usize) -> Option<Range<usize>> {
+    let before = &text[..colon - name_before(text, colon).len()];
+    let open_quote = before.last().copied().filter(|byte| is_quote(*byte));
+    let command = &before[..before.len() - open_quote.as_slice().len()];
+    command.ends_with(b" user add ").then(|| value(text, colon + 1, open_quote))
 }
 
 fn is_secret_name(name: &[u8]) -> bool {
@@ -243,7 +270,12 @@ fn secret_of(name: &[u8], text: &[u8], value: impl FnOnce() -> Range<usize>) -> 
     if is_secret_name(name) {
         return Some(value());
     }
-    if !["--user", "-u", "--proxy-user", "etcdctl-user"].iter().any(|known| is_named(name, known)) {
+    // As in `curl -sSu`.
+    let ends_with_short_user =
+        matches!(name, [b'-', letters @ .., b'u'] if letters.iter().all(u8::is_ascii_alphabetic));
+    if !ends_with_short_user
+        && !["--user", "-u", "--proxy-user", "etcdctl-user"].iter().any(|known| is_named(name, known))
+    {
         return None;
     }
     let value = value();

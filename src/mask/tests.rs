@@ -42,6 +42,15 @@ fn credentials_are_replaced_and_their_context_is_kept() {
             "mysql -uroot -ps3cret db; mysql -p'a b'; mysql '-pa b'",
             "mysql -uroot -p*** db; mysql -p'***'; mysql '-p***'",
         ),
+        ("curl -sSu root:s3cret db", "curl -sSu root:*** db"),
+        (
+            "etcdctl user add bob:s3cret && etcdctl user add 'eve:a b'",
+            "etcdctl user add bob:*** && etcdctl user add 'eve:***'",
+        ),
+        (
+            "key: |\n  -----BEGIN PRIVATE KEY-----\n  ab+/\n  cd==\n  -----END PRIVATE KEY-----\n",
+            "key: |\n  -----BEGIN PRIVATE KEY-----\n***\n\n-----END PRIVATE KEY-----\n",
+        ),
         ("mysql -psecret db", "mysql -p*** db"),
         ("sshpass -p s3cret ssh -p 22 db", "sshpass -p *** ssh -p 22 db"),
         ("mongosh -u a -p s3cret && sqlcmd -P s3cret", "mongosh -u a -p *** && sqlcmd -P ***"),
@@ -67,10 +76,19 @@ fn text_without_credentials_is_unchanged() {
         "[sudo] password for tester: ",
         "redis-cli -p 6379 ping | grep -a PONG; redis-cli ping && ls -a /; redis-cli ping\nls -a /",
         "mysql -p app; mysql -P3306; find /var/lib/mysql -print; docker run --name mongo -p 27017:27017 mongo",
+        "expected -----BEGIN PRIVATE KEY----- in the file; docker run -tu 1000:1000 app",
         "password: not set\nwrong password: retrying\n-----BEGIN CERTIFICATE-----\nabcd\n",
     ] {
         assert_eq!(mask(text), text);
     }
+}
+
+#[test]
+fn a_private_key_is_masked_across_the_end_of_a_block() {
+    let key = format!("-----BEGIN PRIVATE KEY-----\n{}-----END PRIVATE KEY-----\n", "QUJD\n".repeat(100));
+    let text = "x\n".repeat(usize::try_from(BLOCK_BYTES).unwrap() / 2 - 50) + &key;
+    let masked = io::read_to_string(Masked::new(text.as_bytes())).unwrap();
+    assert!(!masked.contains("QUJD") && masked.ends_with("-----END PRIVATE KEY-----\n"));
 }
 
 #[test]
@@ -82,8 +100,11 @@ fn the_value_of_a_secret_variable_is_masked_anywhere_unless_it_looks_like_other_
         ("A_PASSWORD", "postgres"),
         ("B_PASSWORD", "ab-12"),
         ("DB_USER", "harmless-name"),
+        ("ETCD_INITIAL_CLUSTER_TOKEN", "cluster-1"),
     ]);
     remember_assignments("export A_SECRET=assigned-1; B_TOKEN=$FROM_ELSEWHERE x --cluster-token=cluster-1");
+    remember_assignments("C_PASSWORD=before-operator;./test");
+    assert_eq!(mask("got before-operator"), "got ***");
 
     let text = r#"<tr0ub"4dor> "tr0ub\"4dor" tr0ub"4dor-and-more second-line in-the-url assigned-1"#;
     assert_eq!(mask(text), r#"<***> "***" *** *** *** ***"#);

@@ -8,7 +8,7 @@ use std::ffi::OsStr;
 use std::ops::Range;
 use std::sync::{LazyLock, PoisonError, RwLock};
 
-use super::{find_by_context, in_assignment, is_named, is_secret_name, name_before};
+use super::{find_by_context, has_suffix, in_assignment, is_named, is_secret_name, name_before};
 
 /// A shorter value cannot be told from other text.
 const MIN_BYTES: usize = 6;
@@ -30,15 +30,26 @@ pub(crate) fn remember_variables(variables: impl IntoIterator<Item = (impl AsRef
 pub(crate) fn remember_assignments(command: &str) {
     let text = command.as_bytes();
     for (equals, _) in command.match_indices('=') {
-        let is_variable = !name_before(text, equals).iter().any(u8::is_ascii_lowercase);
-        if is_variable && let Some(secret) = in_assignment(text, equals) {
-            let value = String::from_utf8_lossy(&text[secret]);
-            if !value.starts_with(['$', '`']) {
-                let secrets = spellings(value.trim_end_matches(';'));
-                VALUES.write().unwrap_or_else(PoisonError::into_inner).extend(secrets);
-            }
+        let name = name_before(text, equals);
+        if name.iter().any(u8::is_ascii_lowercase) || is_cluster_token(name) {
+            continue;
         }
+        let Some(secret) = in_assignment(text, equals) else { continue };
+        let word = String::from_utf8_lossy(&text[secret]);
+        if word.starts_with(['$', '`']) {
+            continue;
+        }
+
+        // Without quotes, the word also has whatever follows an operator, as in `X=secret;./test`.
+        let before_operator = word.split([';', '&', '|', ')']).next().unwrap_or_default();
+        let secrets = [spellings(&word), spellings(before_operator)].concat();
+        VALUES.write().unwrap_or_else(PoisonError::into_inner).extend(secrets);
     }
+}
+
+/// etcd's cluster token is only a label, and often a part of the members' names.
+fn is_cluster_token(name: &[u8]) -> bool {
+    has_suffix(name, "cluster-token")
 }
 
 /// Where the text has one of the values.
@@ -59,6 +70,9 @@ pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
 
 /// The whole value if the name marks it as a secret, and otherwise a part such as the password of a URL.
 fn secrets_of(name: &OsStr, value: &OsStr) -> Vec<String> {
+    if is_cluster_token(name.as_encoded_bytes()) {
+        return Vec::new();
+    }
     if is_secret_name(name.as_encoded_bytes()) || is_named(name.as_encoded_bytes(), "pass") {
         return spellings(&value.to_string_lossy());
     }

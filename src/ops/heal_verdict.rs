@@ -93,7 +93,7 @@ impl EvidenceReport {
         self.errors.extend(other.errors);
     }
 
-    /// Call this once all hosts of the cluster have replied. A single host cannot see that a share is missing on another.
+    /// Call this once all hosts of the cluster have replied. One host cannot see that a share is missing on another.
     pub(super) fn check_remote_shares(&mut self) {
         let names: Vec<_> = self.parts.iter().map(|part| part.name.clone()).collect();
         for part in &mut self.parts {

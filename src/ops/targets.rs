@@ -222,7 +222,7 @@ impl SearchTargets {
         Self::Named(Targets::Local(vec![target]))
     }
 
-    pub(super) fn try_clone(&self) -> Result<Self> {
+    pub(crate) fn try_clone(&self) -> Result<Self> {
         Ok(match self {
             Self::Named(targets) => Self::Named(targets.try_clone()?),
             Self::AllNodes(targets) => Self::AllNodes(targets.try_clone()?),

@@ -1,6 +1,6 @@
 //! The messages between a controlling playdead and a remote `playdead session`, one JSON line each.
 //!
-//! Both ends must have the same protocol number. Change it if a host that lacks a field or a rule would change a result.
+//! Both ends must have the same protocol number. Change it if a host without a new field or rule would misjudge.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -25,7 +25,7 @@ pub(super) struct Faults {
     /// Private, because healing a fault must also record the result in `keys`.
     owned: FaultSet<Slot, LocalBackend>,
     keys: Keys,
-    /// The owned faults that were injected with `"require-hits":false`.
+    /// The owned faults that were injected with `"require-hits":false`. A replaced fault no longer has its plans.
     without_hits: BTreeSet<Slot>,
     /// The problems of the replaced faults that no key can find.
     replaced_problems: Vec<String>,

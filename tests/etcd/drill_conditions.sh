@@ -53,7 +53,9 @@ get -6 https://etcd2:2379/version
 get --connect-to ::etcd2: https://etcd1:2379/version 2>&1 | grep 'subject name'
 if curl --cacert "$ETCDCTL_CACERT" https://etcd2:2379/version; then exit 1; fi
 # Only a container that mounts the key reaches it as another user.
-test "$(stat -c '%U %a' "${ETCDCTL_KEY%/*}")" = 'nobody 700'
+test "$(stat -c '%U %a' "${ETCDCTL_KEY%/*/*}")" = 'nobody 700'
+test "$(stat -c %a "${ETCDCTL_KEY%/*}")" = 755
+test "$(cd "${ETCDCTL_KEY%/*}" && echo *)" = 'ca.crt client.crt client.key'
 test "$(stat -c %a "$ETCDCTL_KEY")" = 644
 END
 }

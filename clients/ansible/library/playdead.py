@@ -270,9 +270,12 @@ def main():
         else:
             healed = [name for name in candidates if name == given["name"]]
         needs_fault = strict or (has_verdict and given["name"] is not None)
+        # playdead expects a named fault to be active still, which only `name` and `strict` demand.
+        is_everything = given["name"] is None and len(healed) == len(faults)
+        if not is_everything and not needs_fault:
+            healed = [name for name in healed if name in active]
         if healed and not module.check_mode:
-            # playdead expects a named fault to be active still.
-            names = healed if given["name"] or given["kind"] else []
+            names = [] if is_everything else healed
             options = HERE + typed("at", given["at"]) + hit_options(given["require_hits"])
             playdead("heal", *(names + options), changed=True, healed=healed)
         elif needs_fault and not module.check_mode:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import ctypes
 import sys
 from typing import TYPE_CHECKING
 
@@ -24,9 +24,20 @@ def judge_at_exit(session: Session) -> None:
     try:
         give_all([*session._deferred, *(fault._verdict for fault in session._faults)], None)
     except (AssertionError, Error) as failure:
-        try:
-            print(f"playdead: {failure}", file=sys.stderr, flush=True)
-            sys.stdout.flush()
-        finally:
-            # An exit handler cannot change the exit code in any other way.
-            os._exit(EXIT_UNTESTED)
+        print(f"playdead: {failure}", file=sys.stderr, flush=True)
+        if not _is_failing():
+            _set_exit_code(EXIT_UNTESTED)
+
+
+def _is_failing() -> bool:
+    """Whether an exception ends the program. pytest sets `last_value` for an expected failure too."""
+    return hasattr(sys, "last_value") and "pytest" not in sys.modules
+
+
+def _set_exit_code(code: int) -> None:
+    """An exit handler cannot set the code, and `os._exit` would skip the other handlers and lose buffered output.
+
+    The handlers of the C library run after Python has finished all of that.
+    """
+    libc = ctypes.CDLL(None)
+    libc["__cxa_atexit"](libc["_exit"], ctypes.c_void_p(code), None)

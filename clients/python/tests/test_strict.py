@@ -127,3 +127,19 @@ def test_an_old_session_or_a_bad_value_is_an_error(monkeypatch, value, message):
     monkeypatch.setenv("PLAYDEAD_STRICT", value)
     with pytest.raises(Error, match=message):
         Session([sys.executable, Path(__file__).with_name("scripted_session.py"), "tested", "outcomes", "later"])
+
+
+@pytest.mark.parametrize(("last_line", "code"), [("pass", 3), ("raise OSError", 1)])
+def test_the_verdict_at_the_exit_loses_no_output_and_no_failure(tmp_path, last_line, code):
+    script = f"""
+import atexit
+from playdead import Session
+results = open("results", "w")
+results.write("buffered ")
+atexit.register(results.write, "late")
+Session().dead_host("127.0.0.9")
+{last_line}
+"""
+    result = subprocess.run([sys.executable, "-c", script], cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert (result.returncode, "matched no packets" in result.stderr) == (code, True), result.stderr
+    assert (tmp_path / "results").read_text() == "buffered late"

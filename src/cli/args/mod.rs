@@ -196,7 +196,7 @@ Examples:
     ///
     /// Cutting a node off from its gateway also stops the traffic routed through that gateway.
     #[command(after_help = "Examples:
-  playdead partition etcd1 etcd2,etcd3 -- ./test
+  playdead partition etcd1 etcd2,etcd3 --node agent --inside -- ./test
   playdead partition --isolate leader --for 30s --nodes cluster.toml")]
     Partition(PartitionArgs),
     /// Turn a fault on and off repeatedly.

@@ -15,8 +15,8 @@ const NO_HITS_HELP: &str = "Do not fail if a network fault had no hits or ended 
 const NO_HITS_LONG_HELP: &str = "Do not fail if a network fault had no hits or ended early
 
 By default, the run then exits with 3. Hits are the traffic of programs, including the members' heartbeats (see \
-docs/understand/verdicts.md). This option also allows a command without a route to the lab. It overrides `require-hits` \
-in a scenario file, but not the option of a step.";
+docs/understand/verdicts.md). This option also allows a command without a route to the lab. It overrides \
+`require-hits` in a scenario file, but not the option of a step.";
 
 #[derive(Debug, Clone, Args)]
 #[command(mut_args(strict::described(strict::RUN)))]
@@ -32,7 +32,7 @@ pub(crate) struct RunArgs {
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
 #[command(mut_arg("no_require_hits", |arg| arg.help(NO_HITS_HELP).long_help(NO_HITS_LONG_HELP)))]
-#[command(mut_arg("require_hits", |arg| arg.help("Override --no-require-hits, or `require-hits = false` in a scenario")))]
+#[command(mut_arg("require_hits", |arg| arg.help("Override --no-require-hits and `require-hits = false`")))]
 pub(crate) struct PlayArgs {
     /// Save a record of the run in this new or empty directory.
     #[arg(long, value_name = "DIR")]

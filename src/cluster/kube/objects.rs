@@ -75,7 +75,7 @@ pub(super) struct Volume {
     pub(super) name: String,
     /// Its only key is the kind of volume, such as `emptyDir`.
     #[serde(flatten)]
-    pub(super) source: BTreeMap<String, IgnoredAny>,
+    pub(super) source: serde_json::Map<String, serde_json::Value>,
 }
 
 #[derive(Clone, Default, Deserialize)]

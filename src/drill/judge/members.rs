@@ -21,7 +21,7 @@ const LASTING: Duration = Duration::from_secs(1);
 /// The few renewals of a slow lease can look like a stream by chance, so only frequent events show a watch.
 const MAX_EVENT_INTERVAL: Duration = Duration::from_millis(1500);
 
-/// Who has contacted a member since the start of the service. The best evidence comes first.
+/// The process that has contacted a member since the start of the service. The best evidence comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::drill) enum ContactedBy {
     Service,
@@ -92,8 +92,9 @@ impl Activity {
 
         let current: Vec<_> = self.connections.iter().filter(|one| one.last_seen >= working_since).collect();
         let attempts: Vec<_> = self.connections.iter().filter(|one| endpoints.contains(&one.last.tcp.remote)).collect();
-        let is_by_service = |attempt: &&Connection| current.iter().any(|one| one.pid() == attempt.pid());
-        if last_contact.after >= working_since || attempts.iter().any(is_by_service) {
+        let has_same_owner = |attempt: &&Connection| current.iter().any(|one| one.pid() == attempt.pid());
+        let mut candidates = attempts.iter().filter(|attempt| has_same_owner(attempt));
+        if last_contact.after >= working_since || candidates.clone().any(|attempt| attempt.pid().is_some()) {
             return ContactedBy::Service;
         }
 
@@ -101,8 +102,8 @@ impl Activity {
         let is_by_earlier_run = |attempt: &&Connection| {
             current.iter().any(|one| one.program() == attempt.program()) && !self.has_connected(attempt.pid())
         };
-        // The samples can miss every connection of a service that only polls.
-        if current.is_empty() || attempts.iter().any(is_by_earlier_run) {
+        // The samples can miss every connection of a service that only polls, or the owners on both sides.
+        if current.is_empty() || candidates.next().is_some() || attempts.iter().any(is_by_earlier_run) {
             return ContactedBy::Unknown;
         }
         ContactedBy::HelperOrNone

@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::find;
 use crate::id::ProcessId;
@@ -28,7 +28,7 @@ pub(crate) fn volatile_storage(name: &str) -> Result<Option<String>> {
     }
     let Some(pid) = container.pid() else { return Ok(None) };
 
-    let mounts = fs::read_to_string(format!("/proc/{pid}/mountinfo")).unwrap_or_default();
+    let mounts = fs::read_to_string(format!("/proc/{pid}/mountinfo")).context("cannot read its mounts")?;
     let processes = ProcessTable::default().with_descendants(&[pid], |_| false);
     let used: Vec<_> = processes.into_iter().flat_map(mounts_of_data_files).collect();
     Ok(tmpfs_with_data(&mounts, &used).map(|path| format!("has its data on a tmpfs ({path})")))

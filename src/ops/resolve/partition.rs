@@ -70,8 +70,8 @@ pub(in crate::ops) fn prepare_partition(
         notes.extend(unblocked_ports_note(local.iter().filter_map(ResolvedNode::target))?);
         let request =
             PartitionRequest { lifetime: options.lifetime_on_remote_nodes(request.lifetime), ..request.clone() };
-        let nodes: Vec<_> = present.cloned().collect();
-        Plans::Remote(remote::prepare_partition(&nodes, &request, &partition, options.allows_no_hits)?)
+        let involved: Vec<_> = present.cloned().collect();
+        Plans::Remote(remote::prepare_partition(&involved, &request, &partition, options.allows_no_hits)?)
     } else {
         local.retain(|node| names.contains(&node.node.name));
         let facts: Vec<_> = local.iter().map(|node| node.facts.clone()).collect();

@@ -141,7 +141,8 @@ impl PairOutcome {
                 ))
                 .hint(
                     "use a check that answers without etcd: test the leader's work itself, such as the age of a file \
-                     that it keeps writing, or a status URL that only reads a flag; a timeout in the check does not help",
+                     that it keeps writing, or a status URL that only reads a flag; a timeout in the check does not \
+                     help",
                 ),
             Self::Unsteady => summary("no steady leader")
                 .reason("the leader changed just before drill's next step, such as the fault or the kill")

@@ -115,7 +115,8 @@ impl Outcome {
                 ),
             Self::LongLease => summary("a lease did not end")
                 .reason("the service recovered, but did not have to register again")
-                .hint("give the service a TTL of at most 60s in this test, or use a --down above the TTL; --accept long-outage excuses this round"),
+                .hint("give the service a TTL of at most 60s in this test, or use a --down above the TTL; --accept \
+                     long-outage excuses this round"),
             Self::MissedFirstWrite => summary("may have missed changes")
                 .reason("the service did not show a value that the request wrote while it started")
                 .hint("retry the first read until it succeeds; if the start script writes that key, move it to --setup"),

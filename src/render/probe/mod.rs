@@ -26,7 +26,12 @@ pub(crate) fn render(request: &ProbeRequest, report: &Report) -> Rendered {
 pub(crate) fn render_verdicts(VerifyReport { faults, notes, .. }: &VerifyReport) -> Rendered {
     let mut notes = notes.clone();
     let unverified = unverified_names(faults);
-    notes.extend(unverified.iter().map(|name| format!("cannot verify {name}; choose other faults with --fault, or judge it by its hits with `playdead heal {name}`")));
+    for name in &unverified {
+        notes.push(format!(
+            "cannot verify {name}; choose other faults with --fault, or judge it by its hits with `playdead heal \
+             {name}`"
+        ));
+    }
     let code = match () {
         () if faults.iter().any(|verdict| verdict.as_expected() == Some(false)) => 3,
         () if faults.iter().any(|verdict| !verdict.not_judged.is_empty()) => 1,

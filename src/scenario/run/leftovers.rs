@@ -17,8 +17,8 @@ use crate::scenario::context::ScenarioContext;
 /// Heals the stale faults on the nodes, lists the others, and repairs a lab.
 pub(super) fn clean_up(context: &ScenarioContext, record: &Record) -> Result<()> {
     let mut notes = Vec::new();
-    for find_targets in [local_nodes, remote_nodes] {
-        notes.extend(heal_stale(context, find_targets)?);
+    for targets in [local_nodes(context)?, remote_nodes(context)] {
+        notes.extend(heal_stale(context, targets)?);
     }
     for (node, verb) in context.repairs()? {
         context.action(&node, verb)?.execute(None, &CancelToken::new())?;
@@ -35,20 +35,16 @@ fn local_nodes(context: &ScenarioContext) -> Result<SearchTargets> {
     Ok(SearchTargets::AllNodes(Targets::Local(deduplicate(context.running_targets()?)?)))
 }
 
-#[expect(clippy::unnecessary_wraps, reason = "it has the type of `local_nodes`")]
-fn remote_nodes(context: &ScenarioContext) -> Result<SearchTargets> {
+fn remote_nodes(context: &ScenarioContext) -> SearchTargets {
     let cluster = &context.cluster;
     let remote = cluster.nodes().iter().filter(|node| node.via().is_some() && cluster.require_present(node).is_ok());
     // These may not be all nodes of a partition, whose other shares must not count as missing.
-    Ok(SearchTargets::Named(Targets::Remote(remote.cloned().collect())))
+    SearchTargets::Named(Targets::Remote(remote.cloned().collect()))
 }
 
 /// Returns a note for each fault that it has found.
-fn heal_stale(
-    context: &ScenarioContext,
-    find_targets: fn(&ScenarioContext) -> Result<SearchTargets>,
-) -> Result<Vec<String>> {
-    let found = ops::status(&context.cluster, find_targets(context)?)?;
+fn heal_stale(context: &ScenarioContext, targets: SearchTargets) -> Result<Vec<String>> {
+    let found = ops::status(&context.cluster, targets.try_clone()?)?;
     all_of(found.errors)?;
 
     let mut notes = Vec::new();
@@ -70,7 +66,7 @@ fn heal_stale(
 
     let names = names.into_iter().collect();
     let request = HealRequest { names, require_hits: Some(false), ..HealRequest::default() };
-    let report = ops::heal(find_targets(context)?, &request)?;
+    let report = ops::heal(targets, &request)?;
     for FaultLocation { place, name, .. } in report.healed {
         notes.push(format!("healed the stale fault {name} on {place}"));
     }

@@ -16,7 +16,7 @@ use crate::scenario::file::Run;
 use crate::scenario::file::describe::first_line;
 use crate::scenario::state::Runner;
 
-/// How long the end of a scenario waits for a command whose exit is its only result, or that no foreground step follows.
+/// How long the end of a run waits for a command whose exit is its only result, or that no foreground step follows.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum run time before playdead stops a command, so that a failure at start-up is noticed.
 const MIN_RUN_TIME: Duration = Duration::from_secs(1);

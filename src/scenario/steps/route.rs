@@ -14,6 +14,8 @@ use crate::scenario::storm::lab_route::LabVictims;
 
 /// A command that contains one of these may enter the lab by itself.
 const WAYS_INTO_A_LAB: [&str; 4] = ["lab exec", "--inside", "netns exec", "nsenter"];
+/// These programs use no network, so an endpoint is only text to them.
+const TEXT_TOOLS: [&str; 11] = ["grep", "rg", "awk", "sed", "jq", "cat", "tail", "test", "[", "echo", "true"];
 
 impl Runner<'_> {
     pub(super) fn require_route(&self, action: &Action) -> Result<(), Failure> {
@@ -28,7 +30,7 @@ impl Runner<'_> {
         if run.node.is_some() || run.is_shown || must_succeed(run) || !scenario.requires_hits(None) {
             return Ok(());
         }
-        if WAYS_INTO_A_LAB.iter().any(|word| run.command.contains(word)) {
+        if WAYS_INTO_A_LAB.iter().any(|word| run.command.contains(word)) || only_handles_text(&run.command) {
             return Ok(());
         }
 
@@ -60,8 +62,18 @@ impl Runner<'_> {
 /// A command that must succeed fails by itself if it needs the cluster and has no route.
 fn must_succeed(run: &Run) -> bool {
     let is_negated = run.command.trim_start().starts_with('!');
+    let has_fallback = run.command.contains("||");
     let may_be_stopped = run.background && run.exit.is_none();
-    run.exit.unwrap_or(0) == 0 && !run.any_exit && !is_negated && !may_be_stopped
+    run.exit.unwrap_or(0) == 0 && !run.any_exit && !is_negated && !has_fallback && !may_be_stopped
+}
+
+/// Whether every command in the shell text runs one of the [`TEXT_TOOLS`].
+fn only_handles_text(text: &str) -> bool {
+    let is_text_tool = |command: &str| {
+        let program = command.split_whitespace().find(|word| *word != "!");
+        program.is_none_or(|program| TEXT_TOOLS.contains(&program))
+    };
+    text.split([';', '|', '&', '(', '`', '\n']).all(is_text_tool)
 }
 
 /// Appends the values of the scenario's variables that the command reads.

@@ -27,10 +27,11 @@ fn library_process() {
     let fault = fault.unwrap();
     assert!(std::process::Command::new("pause").status().unwrap().success());
     let verdict = if variable("STRICT") == "true" {
-        let outcome = fault.finish().unwrap();
-        let is_tested = outcome.hits() > Some(0) && outcome.early_ends().is_empty();
-        assert_eq!(outcome.require_hits().is_ok(), is_tested, "{outcome:?}");
-        outcome.require_hits()
+        fault.finish().and_then(|outcome| {
+            let is_tested = outcome.hits() > Some(0) && outcome.early_ends().is_empty();
+            assert_eq!(outcome.require_hits().is_ok(), is_tested, "{outcome:?}");
+            outcome.require_hits()
+        })
     } else {
         fault.heal()
     };

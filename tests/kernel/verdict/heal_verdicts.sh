@@ -147,7 +147,7 @@ wait_until_expired() { eventually status_is 'all(.active | not)'; }
 
 # inject_and_expire: the fault has a hit.
 inject_and_expire() {
-  inject --for 5m "$@"
+  inject --for 5m
   request
   playdead renew f --for 1ms --netns n1
   wait_until_expired

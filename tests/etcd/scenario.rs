@@ -213,6 +213,8 @@ fn a_command_for_the_lab_fails_on_a_host_without_a_route() {
         (r#"expect = { command = "false etcd1:2379", exit = 1, node = "agent" }"#, 0),
         (r#"expect = { command = "false etcd1.log", exit = 1 }"#, 0),
         (r#"run.command = "echo etcd1:2379""#, 0),
+        (r#"run.command = "false etcd1:2379 || true""#, 3),
+        (r#"run.command = "! echo quiet | grep etcd1:2379""#, 0),
     ]
     .into_iter()
     .enumerate()

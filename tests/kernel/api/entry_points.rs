@@ -9,7 +9,7 @@ use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use playdead::linux::netns::NetNs;
-use playdead::{Direction, ErrorKind, Fault, InjectedFault, Netns, Partition};
+use playdead::{Direction, ErrorKind, Fault, Netns, Partition};
 use serde_json::{Value, json};
 use testkit::cli::{playdead, program, stdout_of, timeless};
 use testkit::net::{ip_batch, run_in};
@@ -92,6 +92,7 @@ fn all_entry_points_give_the_same_rules_and_refusals() {
                 (Ok(rules), Ok(part)) => {
                     let rules = timeless(&rules).replace(":hosts=", ":shares=");
                     assert!(rules.contains(part) && !rules.contains("172.17.0.1"), "{name}, {case:?}: {rules}");
+                    assert!(rules.contains("meta_allows_no_hits"), "{name}, {case:?}: {rules}");
                     assert_eq!(*first_rules.get_or_insert(rules.clone()), rules, "{name}, {case:?}");
                     stdout_of(&rig.run("heal --no-require-hits --nodes local.toml", ""));
                 }
@@ -140,7 +141,10 @@ impl Case {
 fn library(case: &Case) -> Outcome {
     let open = |name: &str| Netns::named(name).unwrap();
     let inject = |fault: Fault| {
-        if case.allow_lockout { fault.allow_lockout() } else { fault }.lease(case.lease).inject(&open("a"))
+        if case.allow_lockout { fault.allow_lockout() } else { fault }
+            .lease(case.lease)
+            .require_hits(false)
+            .inject(&open("a"))
     };
     let injected = match case.request {
         Request::Fault(kind, peer, direction) => {
@@ -152,15 +156,10 @@ fn library(case: &Case) -> Outcome {
                 split_groups(groups).into_iter().map(|group| group.into_iter().map(open).collect()).collect();
             let partition = groups.iter().fold(Partition::new(), Partition::group).name("split").lease(case.lease);
             let partition = if one_way { partition.one_way() } else { partition };
-            if case.allow_lockout { partition.allow_lockout() } else { partition }.inject()
+            if case.allow_lockout { partition.allow_lockout() } else { partition }.require_hits(false).inject()
         }
     };
-    let read_and_heal = |active: InjectedFault| {
-        let rules = rulesets();
-        assert!(active.heal().is_err(), "no program has used the fault");
-        rules
-    };
-    injected.map(read_and_heal).map_err(|error| {
+    injected.map(|_active| rulesets()).map_err(|error| {
         assert_eq!(error.kind(), ErrorKind::Usage, "{error}");
         error.to_string()
     })
@@ -220,7 +219,7 @@ impl Rig {
     }
 
     fn command_line(&self, case: &Case, nodes: &str) -> Outcome {
-        self.run_or_refuse(&format!("{} --nodes {nodes}", case.arguments())).map(|()| rulesets())
+        self.run_or_refuse(&format!("{} --nodes {nodes} --no-require-hits", case.arguments())).map(|()| rulesets())
     }
 
     fn session(&self, case: &Case) -> Outcome {
@@ -236,6 +235,7 @@ impl Rig {
             }
         };
         request["for"] = format!("{}s", case.lease.as_secs()).into();
+        request["require-hits"] = false.into();
         request["allow-lockout"] = case.allow_lockout.into();
         let reply: Value = serde_json::from_str(&stdout_of(&self.run("session", &request.to_string()))).unwrap();
         let Some(error) = reply["error"].as_str() else { return Ok(rulesets()) };

@@ -157,7 +157,8 @@ fn by_sudo_the_steps_of_a_scenario_are_the_callers_own_and_so_is_its_record() {
     let user = User::new(&segment, &scratch);
     let (what, done_to) = (format!("{}/what", user.home), scratch.path("done-to"));
     let text = format!(
-        "[nodes.a]\nnetns = \"{}\"\ncommands = {{ pause = \"id -un >{done_to}\", resume = \"true\" }}\n\
+        "[nodes.a]\nnetns = \"{}\"\nvoter = false\ncheck.command = \"test ! -e {done_to}.paused\"\n\
+         commands = {{ pause = \"id -un >{done_to}; touch {done_to}.paused\", resume = \"rm {done_to}.paused\" }}\n\
          [[steps]]\nrun.command = \"grep Cap /proc/self/status; id -un; touch $PLAYDEAD_WORK/x; stat -c %a $PLAYDEAD_WORK\"\n\
          [[steps]]\nrun = {{ node = \"a\", command = \"grep Cap /proc/self/status; id -un\" }}\n\
          [[steps]]\npause = \"a\"\n[[steps]]\nresume = \"a\"\n",

@@ -275,7 +275,9 @@ fn help_that_cannot_be_written_is_a_failure() {
 
 #[test]
 fn help_says_with_which_codes_a_verb_ends() {
-    for (verb, says) in [("flap", "Exits with 0 after a signal"), ("probe", "with 3 if a fault behaves unexpectedly")] {
+    for (verb, says) in
+        [("flap", "exits with 3 if the fault had no hits"), ("probe", "with 3 if a fault behaves unexpectedly")]
+    {
         let output = playdead().args([verb, "--help"]).output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(text.contains(says), "{text}");

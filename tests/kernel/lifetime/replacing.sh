@@ -73,8 +73,8 @@ test_a_shell_changes_the_delay_of_a_running_slow_fault() {
     start old $old
     ip netns exec n1 ping -qc1 -W20 10.0.0.2 >/dev/null
     start new $new --delay 150ms --replace --no-require-hits
-    [[ $old != *--hold ]] || exits old $code
-    [[ $old = *--hold ]] || release old $code
+    [[ $old != *--hold* ]] || exits old $code
+    [[ $old = *--hold* ]] || release old $code
     has_only lat
     ms=$(ip netns exec n1 ping -c1 -W20 10.0.0.2 | sed -nE 's/.*time=([0-9]+).*/\1/p')
     [ "$ms" -ge 300 ]

@@ -208,7 +208,7 @@ fn a_fault_ends_with_the_docker_client(rig: &Rig) {
             kill(Pid::from_raw(docker.trim().parse().unwrap()), Signal::SIGKILL).unwrap();
         } else {
             sidecar.stdin = None;
-            assert!(sidecar.child.wait().unwrap().success());
+            assert_eq!(sidecar.child.wait().unwrap().code(), Some(3), "the fault matched no packets");
         }
         eventually("the sidecar is removed", || sidecars() == before);
         assert!(!rig.has_rules());

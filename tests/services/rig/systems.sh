@@ -5,13 +5,15 @@
 # start_consul [OPTION...]: servers consul1..3 and the client agent consul4. n3 serves HTTP on 127.0.0.1 only, which is
 # Consul's default. By default, autopilot would remove an isolated server from the voters.
 start_consul() {
-  local i options
+  local i options retry
   for i in 1 2 3 4; do
-    options=()
+    options=() retry=()
     [ "$i" = 4 ] || options+=(-server -bootstrap-expect 3)
+    # A client agent of Consul 1.7 with ACLs has a race at startup, and panics if it loses.
+    [ "$i" != 4 ] || retry=(sh -c '"$@" || exec "$@"' -)
     [ "$i" = 3 ] || options+=(-client 0.0.0.0)
-    spawn "$i" consul consul agent "${options[@]}" -node "consul$i" -bind "10.0.0.$i" -data-dir "/run/consul$i" \
-      -retry-join 10.0.0.$((i == 1 ? 2 : 1)) -retry-interval 250ms \
+    spawn "$i" consul "${retry[@]}" consul agent "${options[@]}" -node "consul$i" -bind "10.0.0.$i" \
+      -data-dir "/run/consul$i" -retry-join 10.0.0.$((i == 1 ? 2 : 1)) -retry-interval 250ms \
       -hcl 'disable_update_check = true' -hcl 'performance { raft_multiplier = 2 }' \
       -hcl 'autopilot { cleanup_dead_servers = false, server_stabilization_time = "1s" }' "$@"
   done

@@ -100,7 +100,8 @@ test_a_partition_takes_the_addresses_of_nodes() {
     says "not shown"
   done
   # An unanswered ARP request from above would hold the ping back, and the partition would match nothing.
-  reaches n1 10.0.0.2
+  # If it was the kernel's last attempt, the first ping fails, as after a real outage.
+  eventually reaches n1 10.0.0.2
   ends 0 scenario 'partition = "--isolate 10.0.0.2"' 'run.command = "! ip netns exec n1 ping -c 1 -W 0.2 10.0.0.2"'
   for i in 1 2; do ip -n "n$i" addr add 10.0.0.100/32 dev eth0; done
   ends 2 playdead partition --nodes nodes.toml --isolate 10.0.0.100

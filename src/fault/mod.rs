@@ -44,6 +44,8 @@ pub(crate) use peer::{deserialize_peers, has_endpoint, has_host, parse_endpoint}
 pub(crate) use request::ResolvedRequest;
 pub use request::{FaultRequest, Overrides, PartitionRequest, Sides, parse_hosts, parse_names_or_peers, same_family};
 pub use scope::{Contact, ProgramScope, ResolvedScope};
-pub use spec::{Fault, HEALTH_CHECK_PORTS, HitCheck, Lifetime, Member, Name, PartitionExtent};
+pub use spec::{
+    CHECK_PORTS, Fault, HEALTH_CHECK_PORTS, HitCheck, Lifetime, Member, Name, PartitionExtent, VERIFICATION_PORTS,
+};
 pub(crate) use text::list::{EMPTY_ENTRY, deserialize_list, joined, list_at_most, parse_list, short_list};
 pub use text::place::in_place;

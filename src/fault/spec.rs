@@ -176,8 +176,12 @@ pub enum PartitionExtent {
     Unknown,
 }
 
-/// The source ports of health checks, by which rules in any namespace recognize both directions of their connections.
+/// The source ports of playdead's own checks, by which rules in any namespace recognize both directions of their traffic.
 /// They are above the kernel's default range of ephemeral ports.
+pub const CHECK_PORTS: RangeInclusive<u16> = *VERIFICATION_PORTS.start()..=*HEALTH_CHECK_PORTS.end();
+/// The source ports of the probes that verify a fault. Unlike health checks, they get exactly what a client gets.
+pub const VERIFICATION_PORTS: RangeInclusive<u16> = 62_250..=62_499;
+/// The source ports of health checks.
 pub const HEALTH_CHECK_PORTS: RangeInclusive<u16> = 62_500..=62_999;
 
 /// How much a fault's holder needs to know about the programs that meet it.
@@ -278,15 +282,14 @@ impl Fault {
         self.hit_check == HitCheck::Required || !self.allows_no_hits
     }
 
-    /// False if a peer's ports begin among those that health checks connect from, because its traffic would look like
-    /// theirs.
-    pub(crate) fn can_recognize_health_checks(&self) -> bool {
-        !self.peers.iter().any(|peer| peer.ports.is_some_and(|ports| HEALTH_CHECK_PORTS.contains(&ports.first)))
+    /// False if a peer's ports begin among the [`CHECK_PORTS`], because its traffic would look like a check.
+    pub(crate) fn can_recognize_checks(&self) -> bool {
+        !self.peers.iter().any(|peer| peer.ports.is_some_and(|ports| CHECK_PORTS.contains(&ports.first)))
     }
 
     /// Whether this end of a connection is a health check of playdead.
     pub(crate) fn is_health_check(&self, end: SocketAddr) -> bool {
-        HEALTH_CHECK_PORTS.contains(&end.port()) && self.can_recognize_health_checks()
+        HEALTH_CHECK_PORTS.contains(&end.port()) && self.can_recognize_checks()
     }
 
     /// Whether it is one namespace's share of a partition.

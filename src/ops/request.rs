@@ -158,6 +158,7 @@ impl ProbeRequest {
             request: self.request.clone().unwrap_or(Request::HealthOverHttp),
             user_timeout: self.user_timeout,
             keepalive: self.keepalive,
+            verifies_fault: self.verifies_faults(),
         }
     }
 }

@@ -5,6 +5,9 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use etherparse::{IcmpEchoHeader, Icmpv4Header, Icmpv4Type, Icmpv6Header, Icmpv6Type, icmpv4, icmpv6};
 
+use super::Options;
+use crate::nft::OWN_PING_SEQUENCE;
+
 const PAYLOAD: &[u8] = b"playdead";
 
 static NEXT_ID: AtomicU16 = AtomicU16::new(0);
@@ -29,8 +32,9 @@ impl Echo {
     }
 
     /// The kernel fills in the checksum for ICMPv6 and for ping sockets. For ping sockets, it also sets the identifier.
-    pub(super) fn request(&self, turn: u32) -> Vec<u8> {
-        let echo = IcmpEchoHeader { id: self.id, seq: u16::try_from(turn).unwrap_or(u16::MAX) };
+    pub(super) fn request(&self, turn: u32, how: &Options) -> Vec<u8> {
+        let seq = if how.verifies_fault { OWN_PING_SEQUENCE } else { u16::try_from(turn).unwrap_or(u16::MAX) };
+        let echo = IcmpEchoHeader { id: self.id, seq };
         let mut packet = if self.v6 {
             Icmpv6Header::new(Icmpv6Type::EchoRequest(echo)).to_bytes().to_vec()
         } else {

@@ -44,6 +44,8 @@ pub struct Options {
     pub user_timeout: Duration,
     /// The timers of [`Probe::Keepalive`].
     pub keepalive: Keepalive,
+    /// Whether the probes verify a fault. Its rules then recognize their packets, and record no hits for them.
+    pub verifies_fault: bool,
 }
 
 /// TCP keepalive settings, in seconds (tcp(7)).
@@ -103,6 +105,7 @@ impl Default for Options {
             request: Request::HealthOverHttp,
             user_timeout: Duration::from_secs(1),
             keepalive: Keepalive::default(),
+            verifies_fault: false,
         }
     }
 }

@@ -42,7 +42,7 @@ pub(super) fn open(target: SocketAddr, probe: Probe, how: &Options) -> Result<Op
     }
 
     let mut trace = Trace::begin(target, probe);
-    let socket = match dial(target, how.timeout)? {
+    let socket = match dial(target, how)? {
         Dial::Connected(socket) => {
             trace.note(What::Connected);
             set_timers(&socket, probe, how).context("cannot set TCP timeouts on the probe connection")?;

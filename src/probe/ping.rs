@@ -58,7 +58,7 @@ impl Pinger {
     }
 
     fn exchange(&self, trace: &mut Trace, how: &Options) -> Result<Outcome> {
-        let send = |trace: &mut Trace, turn| match send(&self.socket, &self.echo.request(turn)) {
+        let send = |trace: &mut Trace, turn| match send(&self.socket, &self.echo.request(turn, how)) {
             Ok(()) => Ok(None),
             Err(errno) => {
                 trace.errors.extend(self.own_errors()?);

@@ -43,7 +43,7 @@ impl Pinger {
     fn exchange(&self, trace: &mut Trace, how: &Options) -> Result<Outcome> {
         let address = without_port(self.target);
         let send = |trace: &mut Trace, turn| {
-            let sent = self.socket.send_to(&self.echo.request(turn), &address);
+            let sent = self.socket.send_to(&self.echo.request(turn, how), &address);
             Ok(sent.err().map(|error| trace.send_failed(errno_of(&error))))
         };
         pace::exchange(trace, how, send, |trace, until| self.answer(trace, until))

@@ -11,6 +11,10 @@ use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::time::TimeSpec;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
+use super::Options;
+use crate::fault::VERIFICATION_PORTS;
+use crate::linux::net::source_port::from_free_port;
+
 /// Returns the errno's name, such as `ECONNREFUSED`, or its message if nix does not know it.
 pub(super) fn name_of(errno: Errno) -> String {
     match errno {
@@ -29,6 +33,16 @@ pub(super) fn make(target: SocketAddr, kind: Type, protocol: Option<Protocol>) -
     let socket = Socket::new(Domain::for_address(target), kind, protocol)
         .with_context(|| format!("cannot open a socket to probe {target}"))?;
     socket.set_nonblocking(true)?;
+    Ok(socket)
+}
+
+/// Like [`make`], with the source port that `how` asks for.
+pub(super) fn client(target: SocketAddr, kind: Type, protocol: Protocol, how: &Options) -> Result<Socket> {
+    let socket = make(target, kind, Some(protocol))?;
+    if how.verifies_fault {
+        from_free_port(VERIFICATION_PORTS, target, |source| socket.bind(&source.into()))
+            .with_context(|| format!("cannot bind a socket to probe {target}"))?;
+    }
     Ok(socket)
 }
 

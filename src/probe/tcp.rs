@@ -9,7 +9,7 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags};
 use socket2::{Protocol, Socket, Type};
 
-use super::socket::{Received, errno_of, make, readable, receive, send, wait, writable};
+use super::socket::{Received, client, errno_of, readable, receive, send, wait, writable};
 use super::tcp_info::tcp_info;
 use super::trace::{Ended, Trace};
 use super::{Options, Outcome, Probe, Tcp, What};
@@ -21,10 +21,10 @@ pub(super) enum Dial {
     Silent(Tcp),
 }
 
-/// Connects; waits for the outcome no longer than `timeout`.
-pub(super) fn dial(target: SocketAddr, timeout: Duration) -> Result<Dial> {
-    let until = Instant::now() + timeout;
-    let socket = make(target, Type::STREAM, Some(Protocol::TCP))?;
+/// Connects; waits for the outcome no longer than the timeout.
+pub(super) fn dial(target: SocketAddr, how: &Options) -> Result<Dial> {
+    let until = Instant::now() + how.timeout;
+    let socket = client(target, Type::STREAM, Protocol::TCP, how)?;
     socket.set_tcp_nodelay(true)?;
     match socket.connect(&target.into()).map_err(|error| errno_of(&error)) {
         Ok(()) => return Ok(Dial::Connected(socket)),
@@ -57,7 +57,7 @@ pub(super) fn probe(target: SocketAddr, how: &Options) -> Result<Ended> {
 
 fn attempt(target: SocketAddr, how: &Options, greeting_wait: Duration) -> Result<Ended> {
     let mut trace = Trace::begin(target, Probe::Connect);
-    match dial(target, how.timeout)? {
+    match dial(target, how)? {
         Dial::Connected(socket) => {
             trace.note(What::Connected);
             let outcome = match read_greeting(&mut trace, &socket, Instant::now() + greeting_wait)? {
@@ -82,7 +82,7 @@ fn attempt(target: SocketAddr, how: &Options, greeting_wait: Duration) -> Result
 /// Connects and reads the result with `poll`, as an event loop does.
 pub(super) fn poll_probe(target: SocketAddr, how: &Options) -> Result<Ended> {
     let mut trace = Trace::begin(target, Probe::PollConnect);
-    let socket = make(target, Type::STREAM, Some(Protocol::TCP))?;
+    let socket = client(target, Type::STREAM, Protocol::TCP, how)?;
     let outcome = match socket.connect(&target.into()).map_err(|error| errno_of(&error)) {
         Ok(()) => connected(&mut trace),
         Err(Errno::EINPROGRESS) => polled(&mut trace, &socket, Instant::now() + how.timeout)?,

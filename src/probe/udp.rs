@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::Result;
 use socket2::{Protocol, Socket, Type};
 
-use super::socket::{Received, errno_of, make, readable, receive, send};
+use super::socket::{Received, client, errno_of, readable, receive, send};
 use super::trace::{Ended, Trace};
 use super::{Options, Outcome, Probe, error_queue, pace};
 
@@ -14,7 +14,7 @@ use super::{Options, Outcome, Probe, error_queue, pace};
 /// also reports soft errors, and its error queue is read.
 pub(super) fn probe(target: SocketAddr, probe: Probe, how: &Options) -> Result<Ended> {
     let mut trace = Trace::begin(target, probe);
-    let socket = make(target, Type::DGRAM, Some(Protocol::UDP))?;
+    let socket = client(target, Type::DGRAM, Protocol::UDP, how)?;
     if probe == Probe::UdpRecverr {
         error_queue::enable(&socket, target)?;
     }

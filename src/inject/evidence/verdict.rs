@@ -13,8 +13,8 @@ use crate::inject::slow::Dropped;
 const NO_HITS_ADVICE: &str = "check the peer's address and port, and that the traffic passes through the target \
                               namespace; a fault with --scope lists what the program contacted instead";
 const NO_WITNESS_ADVICE: &str = "make the client use the peer during the fault (background traffic such as ACKs and ARP, \
-                                 the peer's own traffic, an idle client's close and a close that no program reads do not \
-                                 count)";
+                                 the peer's own traffic, playdead's own checks, an idle client's close and a close that \
+                                 no program reads do not count)";
 const UNNAMED_WITNESS: &str = "an unidentified local program";
 const ONLY_DROPPED_CLOSE: &str = "; the only evidence is a suppressed close, which looks the same for a waiting \
                                   subscriber and an idle connection pool";

@@ -2,6 +2,7 @@
 
 pub(crate) mod ended_socket;
 pub mod resolve;
+pub(crate) mod source_port;
 pub mod ssh_logins;
 pub mod tap;
 pub mod tcp_kill;

@@ -5,6 +5,7 @@
 //! fault depends on its sockets, so the fault's holder decides that.
 
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 use etherparse::{icmpv4, icmpv6};
 
@@ -21,14 +22,14 @@ use super::{
     Base, Chain, Compiler, FIRST, Failure, Family, Hook, Ip, Key, Order, Rule, Ruleset, Set, Stmt, Table, Verdict, Way,
     chain, mentions, rule, sets, when, with_extra,
 };
-use crate::fault::{Direction, HEALTH_CHECK_PORTS, HitCheck, Proto, SocketOwner};
+use crate::fault::{CHECK_PORTS, Direction, HEALTH_CHECK_PORTS, HitCheck, Proto, SocketOwner, VERIFICATION_PORTS};
 
-/// Counts the packets of health checks among those of the `to` counter.
+/// Counts the TCP packets of playdead's own checks among those of the `to` counter.
 pub const CHECKS_TO: &str = "checks_to";
 /// The same for the `from` counter.
 pub const CHECKS_FROM: &str = "checks_from";
 
-/// The sequence number of the pings that playdead sends while it plans a fault. They are no hits of an older fault.
+/// The sequence number of the pings that playdead sends to plan or verify a fault. They are no hits.
 pub const OWN_PING_SEQUENCE: u16 = 0xdead;
 
 const RECORD: &str = "record";
@@ -56,7 +57,7 @@ pub enum Recorded {
     BareAck,
     /// A host that has broadcast an ARP or NDP request for a peer.
     NeighbourRequest,
-    /// A host that has sent a health check.
+    /// A host that has sent a health check or a verifying probe.
     HealthCheck,
     /// A flow that was already retransmitting at the injection. No rule uses this set.
     Leftover,
@@ -166,7 +167,7 @@ impl Compiler<'_> {
 
     /// Matches what health checks send, so that they use up no limit that the fault applies to the test's packets.
     pub(super) fn sent_by_health_check(&self) -> Option<Vec<Stmt>> {
-        self.recognizes_health_checks().then(|| vec![is_tcp(), is_health_check(Key::Sport)])
+        self.recognizes_checks().then(|| vec![is_tcp(), is_among(Key::Sport, HEALTH_CHECK_PORTS)])
     }
 
     /// Records the packets that may wait for a peer's MAC address, and then never reach a rule that counts.
@@ -178,8 +179,8 @@ impl Compiler<'_> {
         Some(chain("attempts", Some(Hook::Postrouting(FIRST)), when(&to_peers, &goto(RECORD))))
     }
 
-    fn recognizes_health_checks(&self) -> bool {
-        self.fault.hit_check != HitCheck::Off && self.fault.can_recognize_health_checks()
+    fn recognizes_checks(&self) -> bool {
+        self.fault.hit_check != HitCheck::Off && self.fault.can_recognize_checks()
     }
 
     /// Makes each rule that counts jump to the recording. Returns the chains that this needs, in the order of their use.
@@ -205,9 +206,9 @@ impl Compiler<'_> {
 
     fn entry_rules(&self, way: Way, family: Family) -> Vec<Rule> {
         let mut rules = Vec::new();
-        if self.recognizes_health_checks() {
+        if self.recognizes_checks() {
             let counter = if way == Way::To { CHECKS_TO } else { CHECKS_FROM };
-            rules.extend(when(&self.health_check_packets(), &Stmt::Count(counter)));
+            rules.extend(when(&self.check_packets(), &Stmt::Count(counter)));
         }
 
         if way == Way::To && self.sees_neighbour_requests(family) {
@@ -271,13 +272,18 @@ impl Compiler<'_> {
     fn record_rules(&self, table: &Table) -> Vec<Rule> {
         let ips = self.matched_ips();
         let mut rules = Vec::new();
-        if let Some(is_check) = self.sent_by_health_check() {
+        if self.recognizes_checks() {
             if self.sees_neighbour_requests(table.family) {
-                rules.extend(
-                    ips.iter().map(|ip| rule(is_check.iter().cloned().chain([Recorded::HealthCheck.add(*ip)]))),
-                );
+                for ip in &ips {
+                    rules.push(rule([is_tcp(), is_among(Key::Sport, CHECK_PORTS), Recorded::HealthCheck.add(*ip)]));
+                }
             }
-            rules.extend(when(&self.health_check_packets(), &Stmt::Do(Verdict::Return)));
+            rules.extend(when(&self.check_packets(), &Stmt::Do(Verdict::Return)));
+            if self.fault.proto != Proto::Tcp {
+                for port in [Key::Sport, Key::Dport] {
+                    rules.push(rule([is_udp(), is_among(port, VERIFICATION_PORTS), Stmt::Do(Verdict::Return)]));
+                }
+            }
         }
         rules.extend(when(&self.sent_to_itself(table), &Stmt::Do(Verdict::Return)));
 
@@ -360,14 +366,14 @@ impl Compiler<'_> {
         Ip::BOTH.into_iter().filter(is_matched).collect()
     }
 
-    /// The alternative conditions for a packet of a health check, or an error about one.
-    fn health_check_packets(&self) -> Vec<Vec<Stmt>> {
-        let mut packets = Vec::from([Key::Sport, Key::Dport].map(|port| vec![is_tcp(), is_health_check(port)]));
+    /// The alternative conditions for a TCP packet of playdead's own checks, or an error about one.
+    fn check_packets(&self) -> Vec<Vec<Stmt>> {
+        let mut packets = Vec::from([Key::Sport, Key::Dport].map(|port| vec![is_tcp(), is_among(port, CHECK_PORTS)]));
         if self.fault.kind == Failure::Hush {
             // An ICMP error has 8 bytes of its own, and then quotes the IP header and the source port.
             for (ip, header_bytes) in [(Ip::V4, 20), (Ip::V6, 40)] {
                 let quoted_port = Key::Raw(Base::Transport, (8 + header_bytes) * 8, 16);
-                packets.push(vec![is_destination_unreachable(ip), is_health_check(quoted_port)]);
+                packets.push(vec![is_destination_unreachable(ip), is_among(quoted_port, CHECK_PORTS)]);
             }
         }
         packets
@@ -434,7 +440,7 @@ fn record_arp_sender() -> Stmt {
     Stmt::Add(vec![Key::ArpSaddr], Ip::V4.name(Recorded::NeighbourRequest.set_names()))
 }
 
-fn is_health_check(port: Key) -> Stmt {
-    let range = [HEALTH_CHECK_PORTS.start(), HEALTH_CHECK_PORTS.end()];
+fn is_among(port: Key, ports: RangeInclusive<u16>) -> Stmt {
+    let range = [ports.start(), ports.end()];
     Stmt::Is(port, Order::Within, range.map(|port| port.to_be_bytes()).concat())
 }

@@ -3,4 +3,14 @@
 mod endings;
 mod hits;
 
-testkit::shell_modules!(closes, evidence, health_check_hits, leftovers, strict, heal_verdicts, waiting, witnesses);
+testkit::shell_modules!(
+    closes,
+    evidence,
+    health_check_hits,
+    leftovers,
+    strict,
+    heal_verdicts,
+    verifying_probes,
+    waiting,
+    witnesses
+);

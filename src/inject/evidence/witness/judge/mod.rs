@@ -15,7 +15,7 @@
 //!
 //! - either end's own close, and retransmissions on a connection that was closed or stuck before the fault
 //! - delayed ACKs, other keepalives, ARP, NDP, IGMP, MLD, ICMP errors and unrelated broadcasts
-//! - playdead's health checks, which are recognized by their source ports
+//! - playdead's health checks and the probes that verify a fault, which are recognized by their source ports
 //! - under `hush`, the packets of a running server (see `listeners`) and the FIN of a completed request (see
 //!   `finished`)
 //!

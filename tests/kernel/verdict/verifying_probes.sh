@@ -1,0 +1,79 @@
+#!/usr/bin/env bash
+# The probes that verify a fault are no hits of it.
+
+source "$TESTS/kit/src/cluster.sh"
+source "$TESTS/kit/src/echo.sh"
+
+serve
+nodes 2
+
+request() { ip netns exec n1 curl -gsm 0.3 "${1:-10.0.0.2}:7000" >/dev/null || true; }
+# With an unresolved neighbour, a short probe may end before the kernel sends anything.
+inject() {
+  for address in 10.0.0.2 fd00::2; do eventually ip netns exec n1 ping -c 1 -W 1 $address; done
+  playdead "$@"
+}
+verify() { ends 0 playdead probe --timeout 300ms "$@"; }
+heal_is_untested() {
+  ends 3 playdead heal --everywhere
+  says 'nothing was tested'
+}
+
+test_a_verified_fault_still_needs_a_client() {
+  for host in 10.0.0.2 '[fd00::2]'; do
+    inject dead-host "$host" --netns n1
+    verify --netns n1
+    heal_is_untested
+    says "playdead's own checks"
+
+    inject dead-host "$host" --netns n1
+    verify --netns n1
+    request "$host"
+    ends 0 playdead heal --netns n1
+  done
+}
+
+# tier: slow
+test_they_count_for_no_kind_in_any_place() {
+  for kind in dead-host dead-process hung-process; do
+    for place in "${PLACES[@]}"; do
+      for host in 10.0.0.2 '[fd00::2]'; do
+        echo "$kind $host $place"
+        inject $kind "$host:7000" $place
+        verify $place --from n1
+        heal_is_untested
+      done
+    done
+  done
+}
+
+# tier: slow
+test_they_do_not_count_in_a_partition_or_in_one_direction() {
+  for options in '' --one-way; do
+    inject partition n1 n2 --nodes nodes.toml $options
+    verify --nodes nodes.toml
+    heal_is_untested
+  done
+  inject dead-host 10.0.0.2:7000 --direction from --netns n1
+  verify --netns n1
+  heal_is_untested
+}
+
+# tier: slow
+test_they_do_not_count_for_a_holder() {
+  for fault in 'dead-process 10.0.0.2:7000' 'slow 10.0.0.2 --delay 5ms'; do
+    ends 3 playdead $fault --netns n1 --name f --privileged -- playdead probe --fault f 10.0.0.2:7000 --netns n1
+    says 'nothing was tested'
+  done
+}
+
+test_a_probe_of_a_peer_is_a_client() {
+  ends 0 playdead dead-process 10.0.0.2:7000 --netns n1 --inside -- playdead probe 10.0.0.2:7000
+  says 'tested: hit by'
+}
+
+test_a_peer_on_one_of_their_ports_has_hits() {
+  playdead dead-process 10.0.0.2:62300 --netns n1
+  ends 7 ip netns exec n1 curl -s 10.0.0.2:62300
+  ends 0 playdead heal --netns n1
+}

@@ -151,11 +151,9 @@ impl Local<'_> {
                 || self.running.get(&pid).is_some_and(|known| known.started == stat.started)
                 || self.variable.is_some_and(|variable| process::has_variable(pid, variable))
         };
-        let (mut found, mut others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        let (mut found, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
             ProcessTable::default().running().partition(|(pid, stat)| belongs(*pid, stat));
-        while let Some(child) = find_child(&found, &others) {
-            found.extend(others.remove_entry(&child));
-        }
+        add_descendants(&mut found, others);
         self.running = found;
 
         // Once the runner has died, only the members of a session keep its ID reserved.
@@ -176,8 +174,20 @@ impl Local<'_> {
     }
 }
 
-/// One of `others` that is in the same session as its parent, which is one of `parents`.
-fn find_child(parents: &BTreeMap<ProcessId, Stat>, others: &BTreeMap<ProcessId, Stat>) -> Option<ProcessId> {
-    let is_child = |stat: &Stat| parents.get(&stat.parent).is_some_and(|parent| parent.session == stat.session);
-    others.iter().find(|(_, stat)| is_child(stat)).map(|(pid, _)| *pid)
+/// Adds those of `others` that descend from a found process without having left its session.
+fn add_descendants(found: &mut BTreeMap<ProcessId, Stat>, others: BTreeMap<ProcessId, Stat>) {
+    let mut children: BTreeMap<ProcessId, Vec<(ProcessId, Stat)>> = BTreeMap::new();
+    for (pid, stat) in others {
+        children.entry(stat.parent).or_default().push((pid, stat));
+    }
+
+    let mut parents: Vec<_> = found.iter().map(|(pid, stat)| (*pid, stat.session)).collect();
+    while let Some((parent, session)) = parents.pop() {
+        for (child, stat) in children.remove(&parent).unwrap_or_default() {
+            if stat.session == session {
+                parents.push((child, session));
+                found.insert(child, stat);
+            }
+        }
+    }
 }

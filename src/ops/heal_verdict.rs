@@ -59,8 +59,12 @@ impl EvidenceReport {
         let listing = Listing::new(&found);
         let mut parts = Vec::new();
         for namespace in &found {
+            let selected: Vec<_> = namespace.faults.iter().filter(is_selected).collect();
+            if selected.is_empty() {
+                continue;
+            }
             let listed = ListedEvidence::of(namespace);
-            for fault in namespace.faults.iter().filter(is_selected) {
+            for fault in selected {
                 let mut evidence = listed.read(fault);
                 if !fault.has_expired() {
                     let view = FaultView::of_listed(fault, namespace, &listing, cluster);

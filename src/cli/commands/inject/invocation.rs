@@ -112,7 +112,8 @@ impl<'a> Invocation<'a> {
         self.executor.prepare(&self.injection, options, &mut Sockets::default())
     }
 
-    /// COMMAND gets the same verdict with and without `--no-require-hits`. The commit cannot wait for ACKs with `--at`.
+    /// COMMAND gets the same verdict with and without `--no-require-hits`. With `--at`, ACKs may be pending
+    /// at the commit.
     fn hit_check(&self) -> HitCheck {
         let can_fail = self.command.is_some() || (self.is_held() && self.args.requires_hits());
         if can_fail && self.args.at.is_none() {

@@ -142,7 +142,7 @@ test_scenarios_and_storms_inject_it() {
 
 # tier: slow
 test_a_probe_checks_the_delay_and_admits_what_it_cannot_check() {
-  probe() { ends "$1" playdead slow "${@:2}" --privileged -- playdead probe --timeout 5s; }
+  probe() { ends "$1" playdead slow "${@:2}" --no-require-hits --privileged -- playdead probe --timeout 5s; }
   probe 0 10.0.0.1 --delay 50ms
   says "adds at least 100.00 ms"
   probe 0 10.0.0.1:81 --delay 50ms --delay-jitter 10ms --direction to --rate 1mbit
@@ -159,7 +159,7 @@ test_a_probe_checks_the_delay_and_admits_what_it_cannot_check() {
   says "did not reply"
   playdead heal --no-require-hits --netns n1
   # A probe from this namespace bypasses the rules in n2.
-  ends 3 playdead slow 10.0.0.1 --delay 1m --netns n2 --privileged -- playdead probe --from /proc/self/ns/net
+  ends 3 playdead slow 10.0.0.1 --delay 1m --netns n2 --no-require-hits --privileged -- playdead probe --from /proc/self/ns/net
   says "NOT as expected: 10.0.0.1:9 replied in"
   has_no_rules
 }

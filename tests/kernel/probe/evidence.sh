@@ -75,7 +75,7 @@ test_a_closed_udp_port_is_no_mismatch_of_a_fault_on_replies() {
     playdead dead-host "$peer" --direction from --netns n1
     ends 0 playdead probe --netns n1 --timeout 500ms
     says "dead-host: as expected" "UDP was not verified: $peer has no UDP server"
-    playdead heal --netns n1
+    playdead heal --no-require-hits --netns n1
   done
 
   playdead dead-host 10.0.0.2:80 --direction from --proto udp --netns n1

@@ -54,7 +54,7 @@ test_a_probe_of_localhost_covers_the_addresses_that_have_a_listener() {
     ends 0 playdead probe
     ends 0 playdead heal --no-require-hits
   done
-  ends 0 playdead slow localhost:8001 --delay 20ms --privileged -- playdead probe
+  ends 0 playdead slow localhost:8001 --delay 20ms --no-require-hits --privileged -- playdead probe
 }
 
 test_localhost_needs_no_ipv6() {

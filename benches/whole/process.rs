@@ -41,6 +41,9 @@ pub(crate) fn run(program: &str, words: &[String]) -> Result<Took> {
     let start = Instant::now();
     let mut command = Command::new(program);
     command.args(words).stdin(Stdio::null()).stdout(Stdio::null());
+    if has_verdict(words) {
+        command.stderr(Stdio::null());
+    }
     let child = command.spawn().with_context(|| format!("cannot run {program}"))?;
     let (status, kib) = wait(child.id())?;
     let ms = start.elapsed().as_secs_f64() * 1e3;
@@ -85,8 +88,11 @@ pub(crate) fn output(program: &str, words: &[String]) -> Result<(String, f64)> {
 
 /// The time includes the verdict of a heal or a flap, although no program has used the fault.
 fn has_succeeded(status: ExitStatus, words: &[String]) -> bool {
-    let has_verdict = words.iter().any(|word| word == "heal" || word == "flap");
-    status.success() || (has_verdict && status.code() == Some(UNTESTED))
+    status.success() || (has_verdict(words) && status.code() == Some(UNTESTED))
+}
+
+fn has_verdict(words: &[String]) -> bool {
+    words.iter().any(|word| word == "heal" || word == "flap")
 }
 
 /// Its exit status, and the most memory that it had, in KiB.

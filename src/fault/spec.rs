@@ -179,7 +179,8 @@ pub enum PartitionExtent {
 /// The source ports of playdead's own checks, by which rules in any namespace recognize both directions of their traffic.
 /// They are above the kernel's default range of ephemeral ports.
 pub const CHECK_PORTS: RangeInclusive<u16> = *VERIFICATION_PORTS.start()..=*HEALTH_CHECK_PORTS.end();
-/// The source ports of the probes that verify a fault. Unlike health checks, they get exactly what a client gets.
+/// The source ports of the probes that verify a fault. Unlike health checks, these probes are subject to the ICMP rate
+/// limit and the accept queue, and their requests reach a hung process.
 pub const VERIFICATION_PORTS: RangeInclusive<u16> = 62_250..=62_499;
 /// The source ports of health checks.
 pub const HEALTH_CHECK_PORTS: RangeInclusive<u16> = 62_500..=62_999;
@@ -287,9 +288,9 @@ impl Fault {
         !self.peers.iter().any(|peer| peer.ports.is_some_and(|ports| CHECK_PORTS.contains(&ports.first)))
     }
 
-    /// Whether this end of a connection is a health check of playdead.
-    pub(crate) fn is_health_check(&self, end: SocketAddr) -> bool {
-        HEALTH_CHECK_PORTS.contains(&end.port()) && self.can_recognize_checks()
+    /// Whether this end of a connection is a health check or a verifying probe.
+    pub(crate) fn is_own_check(&self, end: SocketAddr) -> bool {
+        CHECK_PORTS.contains(&end.port()) && self.can_recognize_checks()
     }
 
     /// Whether it is one namespace's share of a partition.

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nix::errno::Errno;
@@ -42,6 +42,8 @@ pub(super) fn client(target: SocketAddr, kind: Type, protocol: Protocol, how: &O
     if how.verifies_fault {
         from_free_port(VERIFICATION_PORTS, target, |source| socket.bind(&source.into()))
             .with_context(|| format!("cannot bind a socket to probe {target}"))?;
+        // A close then resets the connection. In TIME-WAIT, repeated probes would use up the ports.
+        socket.set_linger(Some(Duration::ZERO))?;
     }
     Ok(socket)
 }

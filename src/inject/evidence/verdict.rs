@@ -24,8 +24,8 @@ const MAX_LISTED: usize = 8;
 /// The evidence about one fault.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct FaultEvidence {
-    /// What the rules have matched, except for health checks. `None` if no counter could be read. Users see
-    /// [`hits`](Self::hits) instead.
+    /// What the rules have matched, except for the TCP packets of health checks and verifying probes.
+    /// `None` if no counter could be read. Users see [`hits`](Self::hits) instead.
     pub(crate) packets: Option<Packets>,
     #[serde(default)]
     pub(crate) hit_by: BTreeSet<Witness>,

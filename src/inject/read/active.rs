@@ -48,7 +48,8 @@ pub(crate) struct ActiveFault {
     pub(in crate::inject) moved: Option<MovedCgroups>,
     pub(crate) to: Hits,
     pub(crate) from: Hits,
-    /// The packets of health checks among `to` and `from`. `None` if the rules record nothing for a verdict.
+    /// The TCP packets of health checks and verifying probes among `to` and `from`. `None` if the rules record nothing
+    /// for a verdict.
     pub(in crate::inject) checks: Option<Packets>,
     /// What is left of a lease; zero once it has expired.
     pub(crate) left: Option<Duration>,

@@ -32,7 +32,7 @@ impl Add for Hits {
 pub(crate) struct BothHits {
     pub(crate) to: Hits,
     pub(crate) from: Hits,
-    /// The packets of health checks among them.
+    /// The TCP packets of health checks and verifying probes among them.
     #[serde(skip)]
     pub(crate) checks: Packets,
 }

@@ -58,7 +58,7 @@ pub enum Recorded {
     /// A host that has broadcast an ARP or NDP request for a peer.
     NeighbourRequest,
     /// A host that has sent a health check or a verifying probe.
-    HealthCheck,
+    OwnCheck,
     /// A flow that was already retransmitting at the injection. No rule uses this set.
     Leftover,
 }
@@ -71,7 +71,7 @@ impl Recorded {
         Self::Close,
         Self::BareAck,
         Self::NeighbourRequest,
-        Self::HealthCheck,
+        Self::OwnCheck,
         Self::Leftover,
     ];
 
@@ -98,7 +98,7 @@ impl Recorded {
             Self::Close => ["hit_closes4", "hit_closes6"],
             Self::BareAck => ["hit_acks4", "hit_acks6"],
             Self::NeighbourRequest => ["hit_neighbours4", "hit_neighbours6"],
-            Self::HealthCheck => ["hit_checks4", "hit_checks6"],
+            Self::OwnCheck => ["hit_checks4", "hit_checks6"],
             Self::Leftover => ["hit_leftovers4", "hit_leftovers6"],
         }
     }
@@ -108,7 +108,7 @@ impl Recorded {
             Self::NewFlow | Self::Outgoing | Self::Data | Self::Close | Self::BareAck | Self::Leftover => {
                 vec![ip.saddr(), Key::Sport, ip.daddr(), Key::Dport]
             }
-            Self::NeighbourRequest | Self::HealthCheck => vec![ip.saddr()],
+            Self::NeighbourRequest | Self::OwnCheck => vec![ip.saddr()],
         }
     }
 
@@ -275,7 +275,7 @@ impl Compiler<'_> {
         if self.recognizes_checks() {
             if self.sees_neighbour_requests(table.family) {
                 for ip in &ips {
-                    rules.push(rule([is_tcp(), is_among(Key::Sport, CHECK_PORTS), Recorded::HealthCheck.add(*ip)]));
+                    rules.push(rule([is_tcp(), is_among(Key::Sport, CHECK_PORTS), Recorded::OwnCheck.add(*ip)]));
                 }
             }
             rules.extend(when(&self.check_packets(), &Stmt::Do(Verdict::Return)));

@@ -34,7 +34,7 @@ test_a_verified_fault_still_needs_a_client() {
 }
 
 # tier: slow
-test_they_count_for_no_kind_in_any_place() {
+test_verifying_probes_are_no_hits_of_any_kind_in_any_target() {
   for kind in dead-host dead-process hung-process; do
     for place in "${PLACES[@]}"; do
       for host in 10.0.0.2 '[fd00::2]'; do
@@ -48,7 +48,7 @@ test_they_count_for_no_kind_in_any_place() {
 }
 
 # tier: slow
-test_they_do_not_count_in_a_partition_or_in_one_direction() {
+test_verifying_probes_are_no_hits_in_a_partition_or_in_one_direction() {
   for options in '' --one-way; do
     inject partition n1 n2 --nodes nodes.toml $options
     verify --nodes nodes.toml
@@ -60,11 +60,19 @@ test_they_do_not_count_in_a_partition_or_in_one_direction() {
 }
 
 # tier: slow
-test_they_do_not_count_for_a_holder() {
+test_verifying_probes_are_no_hits_for_a_holder() {
   for fault in 'dead-process 10.0.0.2:7000' 'slow 10.0.0.2 --delay 5ms'; do
     ends 3 playdead $fault --netns n1 --name f --privileged -- playdead probe --fault f 10.0.0.2:7000 --netns n1
     says 'nothing was tested'
   done
+}
+
+# tier: slow
+test_repeated_probes_do_not_use_up_the_verification_ports() {
+  ends 3 playdead slow 10.0.0.2:7000 --delay 1ms --netns n1 --privileged -- \
+    sh -ec 'for _ in $(seq 260); do playdead probe --netns n1 >/dev/null; done; touch verified'
+  test -e verified
+  says 'nothing was tested'
 }
 
 test_a_probe_of_a_peer_is_a_client() {
@@ -72,7 +80,7 @@ test_a_probe_of_a_peer_is_a_client() {
   says 'tested: hit by'
 }
 
-test_a_peer_on_one_of_their_ports_has_hits() {
+test_a_peer_on_a_verification_port_has_hits() {
   playdead dead-process 10.0.0.2:62300 --netns n1
   ends 7 ip netns exec n1 curl -s 10.0.0.2:62300
   ends 0 playdead heal --netns n1

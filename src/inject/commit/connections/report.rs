@@ -12,9 +12,9 @@ use crate::linux::net::tcp_kill::{CloseResult, Ending};
 pub(crate) struct Closed {
     /// The number of closed connections.
     pub(crate) ended: usize,
-    /// How many of them belong to health checks.
+    /// How many of them belong to health checks or verifying probes.
     #[serde(default)]
-    health_checks: usize,
+    own_checks: usize,
     challenged: usize,
     silent: usize,
     pub(super) keyed: usize,
@@ -24,9 +24,9 @@ pub(crate) struct Closed {
 }
 
 impl Closed {
-    /// The number of closed connections, without those of health checks that happened to be in progress.
+    /// The number of closed connections, without those of playdead's own checks that happened to be in progress.
     pub(crate) fn of_programs(&self) -> usize {
-        self.ended.saturating_sub(self.health_checks)
+        self.ended.saturating_sub(self.own_checks)
     }
 
     /// The number of FINs and RSTs that were sent to programs. `rebooted` sends clients nothing.
@@ -39,9 +39,9 @@ impl Closed {
             CloseResult::AlreadyGone => {}
             CloseResult::NoAnswer => self.silent += 1,
             CloseResult::Ended | CloseResult::EndedByChallenge => {
-                let is_health_check = fault.is_health_check(ending.peer) || fault.is_health_check(ending.client);
+                let is_own_check = fault.is_own_check(ending.peer) || fault.is_own_check(ending.client);
                 self.ended += 1;
-                self.health_checks += usize::from(is_health_check);
+                self.own_checks += usize::from(is_own_check);
                 self.challenged += usize::from(result == CloseResult::EndedByChallenge);
             }
         }
@@ -49,7 +49,7 @@ impl Closed {
 
     pub(crate) fn add(&mut self, more: &Self) {
         self.ended += more.ended;
-        self.health_checks += more.health_checks;
+        self.own_checks += more.own_checks;
         self.challenged += more.challenged;
         self.silent += more.silent;
         self.keyed += more.keyed;

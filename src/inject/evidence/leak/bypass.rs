@@ -104,6 +104,7 @@ impl BypassWatch {
     fn is_bypass(&self, fault: &Fault, server: SocketAddr, client: SocketAddr) -> bool {
         // Traffic within a host crosses no router.
         let is_spared = server.ip() == client.ip() && fault.kind.properties().is_path_failure;
+        // A verifying probe that gets through shows a real leak, so only health checks are left out.
         has_endpoint(&self.missed, server)
             && !is_spared
             && !fault.excepts(server)

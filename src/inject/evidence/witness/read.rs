@@ -166,7 +166,7 @@ pub(super) fn add_element(recording: &mut Recording, event: Recorded, key: &[u8]
         Recorded::BareAck => recording.bare_acks.extend(parse_flow(key)),
         Recorded::Leftover => recording.leftovers.extend(parse_flow(key)),
         Recorded::NeighbourRequest => recording.neighbour_requests.extend(read_address(key)),
-        Recorded::HealthCheck => recording.health_checks.extend(read_address(key)),
+        Recorded::OwnCheck => recording.check_senders.extend(read_address(key)),
     }
 }
 

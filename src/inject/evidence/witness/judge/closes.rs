@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::flow::Flow;
 use super::process::SocketProcess;
-use crate::fault::{Fault, HEALTH_CHECK_PORTS, Kind, OpenConnections};
+use crate::fault::{CHECK_PORTS, Fault, Kind, OpenConnections};
 use crate::id::Inode;
 use crate::linux::net::ended_socket::EndedSocket;
 use crate::linux::netlink::sockets::{Socket, TcpState};
@@ -115,7 +115,7 @@ impl EndedClient {
         for socket in sockets {
             let flow = Flow::sent_by(socket);
             let from_client = if servers.contains(&flow.destination) { flow } else { flow.reversed() };
-            if servers.contains(&from_client.destination) && !HEALTH_CHECK_PORTS.contains(&from_client.source.port()) {
+            if servers.contains(&from_client.destination) && !CHECK_PORTS.contains(&from_client.source.port()) {
                 selected.insert(flow, socket);
             }
         }

@@ -73,7 +73,7 @@ pub(crate) struct Recording {
     pub(crate) bare_acks: BTreeSet<Flow>,
     pub(crate) leftovers: BTreeSet<Flow>,
     pub(crate) neighbour_requests: BTreeSet<IpAddr>,
-    pub(crate) health_checks: BTreeSet<IpAddr>,
+    pub(crate) check_senders: BTreeSet<IpAddr>,
     /// Only for `hush`.
     pub(crate) listeners: ListenerHistory,
     /// Only for `hush`.

@@ -15,7 +15,7 @@
 //!
 //! - either end's own close, and retransmissions on a connection that was closed or stuck before the fault
 //! - delayed ACKs, other keepalives, ARP, NDP, IGMP, MLD, ICMP errors and unrelated broadcasts
-//! - playdead's health checks and the probes that verify a fault, which are recognized by their source ports
+//! - playdead's health checks and verifying probes, which are recognized by their source ports or ping sequence number
 //! - under `hush`, the packets of a running server (see `listeners`) and the FIN of a completed request (see
 //!   `finished`)
 //!
@@ -424,7 +424,7 @@ impl Observations<'_> {
     fn first_contacts(&self) -> Vec<IpAddr> {
         let mut known = self.start.sockets.restless_hosts();
         known.extend(self.recording.flows().map(|flow| flow.source.ip()));
-        known.extend(&self.recording.health_checks);
+        known.extend(&self.recording.check_senders);
         let is_first = |host: &IpAddr| !host.is_unspecified() && !known.contains(host);
         self.recording.neighbour_requests.iter().copied().filter(is_first).collect()
     }

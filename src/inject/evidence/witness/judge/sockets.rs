@@ -100,7 +100,7 @@ impl SocketTable {
             let is_nated = (from, to) != (client, server);
             let is_to_peer = fault.is_between(to, from) || fault.is_between(server, from);
             let may_be_server = from.ip() == server.ip();
-            if is_nated && is_to_peer && !may_be_server && !fault.is_health_check(from) {
+            if is_nated && is_to_peer && !may_be_server && !fault.is_own_check(from) {
                 self.nated_clients.insert(Flow { source: from, destination: to });
             }
         }
@@ -132,7 +132,7 @@ impl SocketTable {
         let mut closing = BTreeMap::<_, Vec<_>>::new();
         for (flow, socket) in &self.by_flow {
             let Flow { source: peer, destination: client } = *flow;
-            let is_in_use = Phase::of(socket) != Phase::Closed && !fault.is_health_check(client);
+            let is_in_use = Phase::of(socket) != Phase::Closed && !fault.is_own_check(client);
             let is_affected = fault.is_between(peer, client) || (fault.is_share() && fault.is_between(client, peer));
             let is_nated = self.nated_clients.contains(&self.nated.at_sender(flow.reversed()));
             if is_in_use && is_affected && !is_nated && self.get(flow.reversed()).is_none() {
@@ -160,7 +160,7 @@ impl SocketTable {
         for (flow, socket) in self.open_and_held() {
             let backend = self.nated.at_receiver(*flow).destination;
             let is_to_peer = fault.is_between(flow.destination, flow.source) || fault.is_between(backend, flow.source);
-            if is_to_peer && !fault.is_health_check(flow.source) {
+            if is_to_peer && !fault.is_own_check(flow.source) {
                 clients.insert(*flow, socket.inode);
             }
         }
@@ -244,7 +244,7 @@ impl SocketTable {
         }
         let mut longest = Duration::ZERO;
         for &flow in self.by_flow.keys() {
-            let is_own = fault.is_health_check(flow.source) || fault.is_health_check(flow.destination);
+            let is_own = fault.is_own_check(flow.source) || fault.is_own_check(flow.destination);
             if is_own || !fault.is_about(flow.source, flow.destination) {
                 continue;
             }

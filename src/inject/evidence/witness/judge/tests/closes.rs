@@ -64,6 +64,7 @@ fn a_reconnect_is_a_socket_that_is_newer_than_the_heal() {
     let accepted = Socket { cookie: 1, ..socket(Holder::Server, "10.0.0.2:80>10.0.0.1:40001") };
     let old = orphan(Closed, client());
     let health_check = socket(Holder::Client, "10.0.0.1:62500>10.0.0.2:80");
+    let probe = socket(Holder::Client, "10.0.0.1:62250>10.0.0.2:80");
     let to_other_server = socket(Holder::Client, "10.0.0.1:40001>10.0.0.3:80");
     for (name, recent, expected) in [
         ("only the old connection", vec![old], false),
@@ -75,6 +76,7 @@ fn a_reconnect_is_a_socket_that_is_newer_than_the_heal() {
         ("another program's connection to another host", vec![of_other_program], false),
         ("the same, before the server accepts it", vec![of_other_program, orphan(Established, accepted)], false),
         ("a health check", vec![orphan(Closed, health_check)], false),
+        ("a verifying probe", vec![orphan(Closed, probe)], false),
         ("a connection to another server", vec![to_other_server], false),
     ] {
         let held = HashSet::from([new.inode]);

@@ -305,6 +305,7 @@ fn a_close_is_a_hit_only_if_the_client_notices_it() {
     let with_fin = |has_unread_fin, socket| Socket { has_unread_fin, ..in_state(CloseWait, socket) };
     let hidden = socket(Holder::Hidden, TO_SERVER);
     let health_check = socket(Holder::Client, "10.0.0.1:62500>10.0.0.2:80");
+    let probe = socket(Holder::Client, "10.0.0.1:62250>10.0.0.2:80");
     check(vec![
         ("the server closes an idle connection", dead_host().throughout(client()).close(FROM_SERVER), NONE),
         ("the fault has sent FIN", on_client(DEAD_PROCESS).before(client()).after(with_fin(true, client())), "client?"),
@@ -321,6 +322,7 @@ fn a_close_is_a_hit_only_if_the_client_notices_it() {
         ),
         ("a hidden client was reset", on_client(DEAD_PROCESS).reset(hidden), NONE),
         ("the fault has ended a health check", on_client(DEAD_PROCESS).reset(health_check), NONE),
+        ("the fault has ended a verifying probe", on_client(DEAD_PROCESS).reset(probe), NONE),
         (
             "the server had closed before",
             on_both(DEAD_PROCESS).reset(client()).before(orphan(FinWait1, server())),
@@ -444,7 +446,7 @@ fn an_arp_request_is_a_hit_only_if_nothing_else_can_have_caused_it() {
         ("a probe for a duplicate address", dead_host().arp("0.0.0.0"), NONE),
         ("for a closing connection", asks().before(orphan(FinWait1, client())), NONE),
         ("for traffic that is no hit", asks().throughout(client()).bare_ack(TO_SERVER), NONE),
-        ("for a health check", asks().with(|case| case.recording.health_checks.extend([ip("10.0.0.1")])), NONE),
+        ("for a health check", asks().with(|case| case.recording.check_senders.extend([ip("10.0.0.1")])), NONE),
         // Documented limits: the request may also come from a connect.
         ("beside a connection with keepalives", asks().throughout(with_timer(TcpTimer::Keepalive, client())), NONE),
         (

@@ -18,7 +18,7 @@ const LAYERS: [(&str, &[&str]); 24] = [
     ("nft", &["fault"]),
     ("linux", &["nft"]),
     ("inject", &["fault", "linux", "nft"]),
-    ("probe", &["fault", "linux"]),
+    ("probe", &["fault", "linux", "nft"]),
     ("api", &["fault", "inject", "linux", "nft", "probe"]),
     ("lab", &["linux"]),
     ("session", &["fault", "inject", "linux", "mask"]),

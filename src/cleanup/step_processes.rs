@@ -151,10 +151,12 @@ impl Local<'_> {
                 || self.running.get(&pid).is_some_and(|known| known.started == stat.started)
                 || self.variable.is_some_and(|variable| process::has_variable(pid, variable))
         };
-        let (mut found, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            ProcessTable::default().running().partition(|(pid, stat)| belongs(*pid, stat));
-        add_descendants(&mut found, others);
-        self.running = found;
+        let table = ProcessTable::default();
+        let all = table.running();
+        let roots: Vec<_> = all.keys().copied().filter(|pid| belongs(*pid, &all[pid])).collect();
+        let has_left_session = |child: ProcessId| all[&child].session != all[&all[&child].parent].session;
+        let found = table.with_descendants(&roots, has_left_session);
+        self.running = found.into_iter().map(|pid| (pid, all[&pid].clone())).collect();
 
         // Once the runner has died, only the members of a session keep its ID reserved.
         self.sessions.retain(|session| self.running.values().any(|stat| stat.session == *session));
@@ -169,24 +171,6 @@ impl Local<'_> {
         for (pid, stat) in self.running.iter().filter(|(_, stat)| !self.sessions.contains(&stat.group)) {
             if Stat::of(*pid).is_some_and(|now| now.started == stat.started) {
                 let _ = kill(Pid::from(*pid), signal);
-            }
-        }
-    }
-}
-
-/// Adds those of `others` that descend from a found process without having left its session.
-fn add_descendants(found: &mut BTreeMap<ProcessId, Stat>, others: BTreeMap<ProcessId, Stat>) {
-    let mut children: BTreeMap<ProcessId, Vec<(ProcessId, Stat)>> = BTreeMap::new();
-    for (pid, stat) in others {
-        children.entry(stat.parent).or_default().push((pid, stat));
-    }
-
-    let mut parents: Vec<_> = found.iter().map(|(pid, stat)| (*pid, stat.session)).collect();
-    while let Some((parent, session)) = parents.pop() {
-        for (child, stat) in children.remove(&parent).unwrap_or_default() {
-            if stat.session == session {
-                parents.push((child, session));
-                found.insert(child, stat);
             }
         }
     }

@@ -71,7 +71,7 @@ impl Sighting {
         let needs_socket = self.is_like(supervisor);
 
         let mut successors = Vec::new();
-        for (pid, stat) in ProcessTable::default().running() {
+        for (&pid, stat) in ProcessTable::default().running() {
             let is_newer = Duration::from_millis((stat.started + 1) * TICK_MS) > self.since_boot;
             let is_copy = is_newer && self.is_like(pid) && ancestors(stat.parent).any(|one| one == supervisor);
             if is_copy && !(needs_socket && process::sockets(pid).is_empty()) {

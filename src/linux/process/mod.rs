@@ -95,7 +95,7 @@ pub fn has_variable(pid: ProcessId, variable: &str) -> bool {
 }
 
 /// Fields of `/proc/PID/stat` (`proc_pid_stat(5)`).
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stat {
     /// Its name.
     pub name: String,

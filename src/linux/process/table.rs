@@ -3,7 +3,7 @@
 //! Like a [snapshot](crate::linux::snapshot), a table reads each part once, when it is first needed. It omits what
 //! playdead may not inspect.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -16,6 +16,7 @@ use crate::linux::thread::lock;
 #[derive(Default)]
 pub(crate) struct ProcessTable {
     pids: OnceLock<Vec<ProcessId>>,
+    running: OnceLock<BTreeMap<ProcessId, Stat>>,
     children: OnceLock<HashMap<ProcessId, Vec<ProcessId>>>,
     own_ancestors: OnceLock<Vec<ProcessId>>,
     sockets: Mutex<HashMap<ProcessId, Arc<HashSet<Inode>>>>,
@@ -24,11 +25,12 @@ pub(crate) struct ProcessTable {
 impl ProcessTable {
     /// Processes with these sockets. `parent` has started playdead.
     #[cfg(test)]
-    pub(crate) fn described(sockets: std::collections::BTreeMap<ProcessId, Vec<Inode>>, parent: ProcessId) -> Self {
+    pub(crate) fn described(sockets: BTreeMap<ProcessId, Vec<Inode>>, parent: ProcessId) -> Self {
         let pids: Vec<_> = sockets.keys().copied().collect();
         let sockets = sockets.into_iter().map(|(pid, inodes)| (pid, Arc::new(inodes.into_iter().collect())));
         Self {
             pids: pids.into(),
+            running: OnceLock::new(),
             children: HashMap::new().into(),
             own_ancestors: vec![parent].into(),
             sockets: Mutex::new(sockets.collect()),
@@ -44,9 +46,11 @@ impl ProcessTable {
     }
 
     /// The processes that have not exited.
-    pub(crate) fn running(&self) -> impl Iterator<Item = (ProcessId, Stat)> {
-        let all = self.pids().iter().filter_map(|pid| Some((*pid, Stat::of(*pid)?)));
-        all.filter(|(_, stat)| !stat.has_exited())
+    pub(crate) fn running(&self) -> &BTreeMap<ProcessId, Stat> {
+        self.running.get_or_init(|| {
+            let all = self.pids().iter().filter_map(|pid| Some((*pid, Stat::of(*pid)?)));
+            all.filter(|(_, stat)| !stat.has_exited()).collect()
+        })
     }
 
     /// The arguments of every process, starting with its program.
@@ -95,8 +99,8 @@ impl ProcessTable {
 
     /// The running processes of these sessions, and their descendants in other sessions.
     pub(crate) fn of_sessions(&self, sessions: &[ProcessId]) -> Vec<ProcessId> {
-        let members = self.running().filter(|(_, stat)| sessions.contains(&stat.session));
-        let roots: Vec<_> = members.map(|(pid, _)| pid).collect();
+        let members = self.running().iter().filter(|(_, stat)| sessions.contains(&stat.session));
+        let roots: Vec<_> = members.map(|(pid, _)| *pid).collect();
         self.with_descendants(&roots, |_| false)
     }
 
@@ -108,7 +112,7 @@ impl ProcessTable {
     fn children(&self) -> &HashMap<ProcessId, Vec<ProcessId>> {
         self.children.get_or_init(|| {
             let mut children = HashMap::<_, Vec<_>>::new();
-            for (pid, stat) in self.running() {
+            for (&pid, stat) in self.running() {
                 children.entry(stat.parent).or_default().push(pid);
             }
             children

@@ -40,8 +40,10 @@ pub(super) fn make(target: SocketAddr, kind: Type, protocol: Option<Protocol>) -
 pub(super) fn client(target: SocketAddr, kind: Type, protocol: Protocol, how: &Options) -> Result<Socket> {
     let socket = make(target, kind, Some(protocol))?;
     if how.verifies_fault {
-        from_free_port(VERIFICATION_PORTS, target, |source| socket.bind(&source.into()))
-            .with_context(|| format!("cannot bind a socket to probe {target}"))?;
+        // From any other port, the probe would be a hit.
+        let bound = from_free_port(VERIFICATION_PORTS, target, |source| socket.bind(&source.into()))
+            .context("all source ports for verifying a fault are in use; verify at most 125 addresses at once")?;
+        bound.with_context(|| format!("cannot bind a socket to probe {target}"))?;
         // A close then resets the connection. In TIME-WAIT, repeated probes would use up the ports.
         socket.set_linger(Some(Duration::ZERO))?;
     }

@@ -75,6 +75,17 @@ test_repeated_probes_do_not_use_up_the_verification_ports() {
   says 'nothing was tested'
 }
 
+# tier: slow
+test_more_addresses_than_verification_ports_are_refused() {
+  ip -n n1 route add 10.1.0.0/24 via 10.0.0.2
+  inject dead-host 10.1.0.0/24 --netns n1 --name f
+  verify --netns n1 --fault f $(seq -f 10.1.0.%g:80 125)
+  # Long enough that no probe ends before the last one has started.
+  ends 1 playdead probe --timeout 5s --netns n1 --fault f $(seq -f 10.1.0.%g:80 126)
+  says 'at most 125 addresses'
+  heal_is_untested
+}
+
 test_a_probe_of_a_peer_is_a_client() {
   ends 0 playdead dead-process 10.0.0.2:7000 --netns n1 --inside -- playdead probe 10.0.0.2:7000
   says 'tested: hit by'

@@ -17,6 +17,17 @@ test_a_delayed_ack_is_no_hit() {
   done
 }
 
+# On a slow link, the kernel delays the ACKs of a stream for up to a round trip.
+# tier: slow
+test_a_delayed_ack_on_a_slow_link_is_no_hit() {
+  client_and_server
+  tell server 'serve(81, send_events)'
+  hold slow 10.0.0.1 --netns n2 --delay 80ms
+  tell client "s = Session(); c = socket.create_connection(('10.0.0.2', 81))"
+  tell client "await_events(c); s.inject('dead-host', '10.0.0.2'); wait(1.5); s.end('untested'); abort(c)"
+  release
+}
+
 # tier: slow
 test_a_delayed_ack_on_loopback_is_no_hit_of_any_kind() {
   ip link set lo up

@@ -13,6 +13,8 @@ import time
 import traceback
 from pathlib import Path
 
+EVENTS = 20
+
 accepted = []
 
 
@@ -27,6 +29,20 @@ def relay(connection, host):
         while data := connection.recv(100):
             server.sendall(data)
             connection.sendall(server.recv(100))
+
+
+def send_events(connection):
+    """The first ones use up the immediate ACKs of a new connection."""
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    for _ in range(EVENTS):
+        connection.sendall(b".")
+        time.sleep(0.2)
+
+
+def await_events(connection):
+    """Leaves them unread, because a read would send the ACK."""
+    while len(connection.recv(EVENTS, socket.MSG_PEEK)) < EVENTS:
+        time.sleep(0.001)
 
 
 def serve(port, handle=echo):

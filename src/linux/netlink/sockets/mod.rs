@@ -18,7 +18,7 @@ use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST};
 
 pub(crate) use self::destroyed::DestroyedSockets;
 pub(in crate::linux) use self::parse::{bytes_received, bytes_written};
-pub use self::record::{Ends, Protocol, Served, Socket, TcpState, TcpTimer};
+pub use self::record::{Ends, MIN_ACK_DELAY, Protocol, Served, Socket, TcpState, TcpTimer};
 use super::{NetlinkSocket, encode};
 use crate::linux::netns::NetNs;
 use crate::nft::encode::netlink::{HEADER, messages};

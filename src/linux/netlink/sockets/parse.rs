@@ -10,7 +10,7 @@ use netlink_packet_sock_diag::{
 };
 use rtnetlink::packet_core::Parseable;
 
-use super::record::{Protocol, Served, Socket, TcpState, TcpTimer};
+use super::record::{MIN_ACK_DELAY, Protocol, Served, Socket, TcpState, TcpTimer};
 use crate::id::Inode;
 use crate::nft::encode::Attributes;
 use crate::nft::encode::netlink::{HEADER, u32_at};
@@ -20,10 +20,12 @@ use crate::nft::encode::netlink::{HEADER, u32_at};
 const RETRANSMISSIONS: usize = 2;
 const PROBES: usize = 3;
 const WINDOW_SHIFTS: usize = 6;
+const ACK_TIMEOUT_MICROS: usize = 12;
 const SEGMENT_SIZE: usize = 16;
 const MS_SINCE_DATA_SENT: usize = 44;
 const MS_SINCE_DATA_RECEIVED: usize = 52;
 const MS_SINCE_ACK_RECEIVED: usize = 56;
+const ROUND_TRIP_MICROS: usize = 68;
 const BYTES_ACKNOWLEDGED: usize = 120;
 const BYTES_RECEIVED: usize = 128;
 const SEGMENTS_SENT: usize = 136;
@@ -64,6 +66,8 @@ pub(super) fn socket(message: &[u8]) -> Option<Socket> {
     let ms_since_received = number(MS_SINCE_DATA_RECEIVED);
     let ms_since_data = number(MS_SINCE_DATA_SENT).min(ms_since_received);
     let ms_since_sent = number(MS_SINCE_DATA_SENT).min(number(MS_SINCE_ACK_RECEIVED));
+    // As in the kernel's `tcp_send_delayed_ack`.
+    let ack_delay = Duration::from_micros(number(ACK_TIMEOUT_MICROS).min(number(ROUND_TRIP_MICROS)).into());
     Some(Socket {
         local: address(id.source_address, id.source_port, id.interface_id),
         remote: address(id.destination_address, id.destination_port, id.interface_id),
@@ -86,6 +90,7 @@ pub(super) fn socket(message: &[u8]) -> Option<Socket> {
         received: bytes_received(info).unwrap_or(0).saturating_sub(has_fin.into()),
         ms_since_received,
         ms_from_data_to_ack: ms_since_data.saturating_sub(number(MS_SINCE_ACK_RECEIVED)),
+        ack_delay: ack_delay.max(MIN_ACK_DELAY),
         bare_acks: number(SEGMENTS_SENT).wrapping_sub(number(DATA_SEGMENTS_SENT)),
         has_sent_last: (ms_since_sent != ms_since_received).then_some(ms_since_sent < ms_since_received),
         segments_sent: number(DATA_SEGMENTS_SENT),

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::Inode;
 
+/// How long Linux delays an ACK on a fast link.
+pub const MIN_ACK_DELAY: Duration = Duration::from_millis(40);
+
 /// The local and remote address of a socket.
 pub type Ends = (SocketAddr, SocketAddr);
 
@@ -56,6 +59,10 @@ pub struct Socket {
     pub ms_since_received: u32,
     /// The time from the last data in either direction to the last ACK that arrived. Retransmitted data counts.
     pub ms_from_data_to_ack: u32,
+    /// How long this end may delay an ACK. On a slow link, that is up to a round trip. Only the process that has listed
+    /// the socket needs it.
+    #[serde(skip)]
+    pub ack_delay: Duration,
     /// Segments without data that this end has sent. Most of them are ACKs.
     pub bare_acks: u32,
     /// Whether data was sent or acknowledged after the last data arrived. `None` if both happened within one tick of the
@@ -126,6 +133,7 @@ impl Socket {
             received: 0,
             ms_since_received: 0,
             ms_from_data_to_ack: 0,
+            ack_delay: MIN_ACK_DELAY,
             bare_acks: 0,
             has_sent_last: None,
             segments_sent: 0,

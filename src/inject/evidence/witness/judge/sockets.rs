@@ -9,10 +9,13 @@ use super::nat::NatedFlows;
 use crate::fault::{Connections, Fault, Proto};
 use crate::id::Inode;
 use crate::linux::netlink::conntrack::TrackedConnection;
-use crate::linux::netlink::sockets::{Ends, Socket, TcpState};
+use crate::linux::netlink::sockets::{Ends, MIN_ACK_DELAY, Socket, TcpState};
 
-/// Linux delays an ACK by 40 ms on a fast link, plus a tick of its clock.
-const ACK_DELAY: Duration = Duration::from_millis(50);
+/// The timer of a delayed ACK fires up to two ticks late, and the age of data can be one tick too high. A tick of the
+/// kernel's clock lasts up to 10 ms.
+const ACK_MARGIN: Duration = Duration::from_millis(30);
+/// The wait for an ACK on a fast link.
+const ACK_DELAY: Duration = MIN_ACK_DELAY.saturating_add(ACK_MARGIN);
 /// Less data is a single request or reply.
 pub(super) const MIN_TRANSFER_BYTES: u64 = 32 << 10;
 
@@ -239,17 +242,14 @@ impl SocketTable {
     /// ACK, the sender would repeat its old data, which looks like new data.
     pub(crate) fn time_until_acknowledged(&self, fault: &Fault) -> Duration {
         // The sockets of a NATed connection may not be visible.
-        if self.has_nated(fault) {
-            return ACK_DELAY;
-        }
-        let mut longest = Duration::ZERO;
+        let mut longest = if self.has_nated(fault) { ACK_DELAY } else { Duration::ZERO };
         for &flow in self.by_flow.keys() {
             let is_own = fault.is_own_check(flow.source) || fault.is_own_check(flow.destination);
             if is_own || !fault.is_about(flow.source, flow.destination) {
                 continue;
             }
             if self.in_use(flow).is_some_and(|sender| sender.unsent > 0) {
-                return ACK_DELAY;
+                longest = longest.max(ACK_DELAY);
             }
             // The sender's socket would show exactly whether an ACK is missing.
             if self.get(flow.reversed()).is_none() {
@@ -263,7 +263,8 @@ impl SocketTable {
     pub(super) fn time_until_ack_from(&self, flow: Flow, before_listing: Duration) -> Duration {
         match self.writable(flow) {
             Some(socket) if socket.received > 0 => {
-                (ACK_DELAY + before_listing).saturating_sub(Duration::from_millis(socket.ms_since_received.into()))
+                let age = Duration::from_millis(socket.ms_since_received.into());
+                (socket.ack_delay + ACK_MARGIN + before_listing).saturating_sub(age)
             }
             _ => Duration::ZERO,
         }

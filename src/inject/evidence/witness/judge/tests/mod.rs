@@ -139,8 +139,8 @@ fn data_is_a_hit_unless_it_may_be_older_than_the_fault() {
         let case = dead_host().throughout(socket).data(TO_SERVER);
         case.with(|case| case.start.written_before_wait.extend([(flow(TO_SERVER), 5)]))
     };
-    let owes_ack = Socket { ms_since_received: 49, ..received(5, client()) };
-    let has_acknowledged = Socket { ms_since_received: 50, ..owes_ack };
+    let owes_ack = Socket { ms_since_received: 69, ..received(5, client()) };
+    let has_acknowledged = Socket { ms_since_received: 70, ..owes_ack };
     check(vec![
         ("a request", dead_host().throughout(client()).data(TO_SERVER), "client"),
         ("an event from the server", dead_host().throughout(client()).data(FROM_SERVER), "client"),

@@ -1,5 +1,7 @@
 //! Which sockets the judge asks for, and what it derives from them before the commit.
 
+use std::time::Duration;
+
 use super::case::{Holder, TO_SERVER, client, fault, flow, in_state, ip, orphan, server, socket};
 use crate::fault::{Connections, Fault, Kind, Proto};
 use crate::inject::evidence::witness::judge::{Flow, SocketTable};
@@ -88,13 +90,16 @@ fn another_namespace_adds_only_what_the_target_lacks() {
 fn the_commit_waits_until_a_delayed_ack_has_been_sent() {
     let unacknowledged = |socket| Socket { unsent: 1, ..socket };
     let has_received = |socket| Socket { received: 1, ms_since_received: 20, ..socket };
+    let on_slow_link = Socket { ack_delay: Duration::from_millis(160), ..client() };
     for (name, sockets, expected_ms) in [
         ("an idle connection", vec![client()], 0),
-        ("unacknowledged data", vec![unacknowledged(client())], 50),
+        ("unacknowledged data", vec![unacknowledged(client())], 70),
         ("an unacknowledged FIN", vec![unacknowledged(orphan(FinWait1, client()))], 0),
         ("the same, before a program closes the socket", vec![unacknowledged(in_state(LastAck, client()))], 0),
         ("data for a connection that is not accepted", vec![unacknowledged(orphan(SynReceived, server()))], 0),
-        ("data from a sender that is not visible", vec![has_received(client())], 30),
+        ("data from a sender that is not visible", vec![has_received(client())], 50),
+        ("the same on a slow link", vec![has_received(on_slow_link)], 170),
+        ("the same with unacknowledged data", vec![unacknowledged(has_received(on_slow_link))], 170),
         ("data that its sender has an ACK for", vec![has_received(client()), server()], 0),
         ("another connection", vec![unacknowledged(unrelated())], 0),
         ("a health check", vec![unacknowledged(health_check()), unacknowledged(accepted_health_check())], 0),

@@ -1,6 +1,7 @@
 //! What playdead does inside its process, by Criterion: from words to peers, from a fault to rules, from rules to the
 //! netlink batch. `scripts/bench` compares the transaction itself side by side with a bare one.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
@@ -24,6 +25,7 @@ fn fault(count: u32) -> Fault {
         kind: Kind::DeadHost,
         peers: addresses(count).map(target).collect(),
         connects_to: Vec::new(),
+        opened_connections: BTreeSet::new(),
         with: Vec::new(),
         except: Vec::new(),
         direction: Direction::Both,

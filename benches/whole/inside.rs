@@ -1,5 +1,6 @@
 //! What playdead does inside its process, beside the transaction alone: the same messages, made before.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -38,6 +39,7 @@ fn fault(lifetime: Lifetime) -> Result<Fault> {
         kind: Kind::DeadHost,
         peers,
         connects_to: Vec::new(),
+        opened_connections: BTreeSet::new(),
         with: Vec::new(),
         except: Vec::new(),
         direction,

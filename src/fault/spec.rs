@@ -225,6 +225,10 @@ pub struct Fault {
     /// The ports that the peers' processes connect to. A connection from one of these addresses to that port on another
     /// host counts as theirs. In a share, these are the published ports that the namespace cannot send to.
     pub connects_to: Vec<ResolvedPeer>,
+    /// The outgoing TCP connections that the peers' processes had at the injection, as (local, remote). Rules match both
+    /// ends, because Linux reuses a source port for other destinations.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub opened_connections: BTreeSet<(SocketAddr, SocketAddr)>,
     /// Limits the fault to traffic between the peers and these networks. Empty means no limit.
     pub with: Vec<IpNet>,
     /// Traffic from or to these addresses and ports is not affected.
@@ -311,10 +315,19 @@ impl Fault {
     /// Whether the fault affects traffic between `peer`, as the failing end, and `other`.
     pub fn is_between(&self, peer: SocketAddr, other: SocketAddr) -> bool {
         let dialed = if self.is_share() { peer.port() } else { other.port() };
-        let is_peer = has_endpoint(&self.peers, peer)
+        let is_peer = self.is_peers_end(peer, other)
             // If both ends have the same address, the rules cannot tell which one opened the connection.
             || (peer.ip() != other.ip() && self.connects_to.iter().any(|target| target.names(peer.ip(), dialed)));
         is_peer && !self.excepts(peer) && self.includes(other)
+    }
+
+    /// Whether `end` is a port of a peer, or the peer's end of one of its [opened connections](Self::opened_connections).
+    pub(crate) fn is_peers_end(&self, end: SocketAddr, other: SocketAddr) -> bool {
+        has_endpoint(&self.peers, end) || self.opened_connections.contains(&(without_zone(end), without_zone(other)))
+    }
+
+    pub(crate) fn add_opened_connection(&mut self, own: SocketAddr, other: SocketAddr) {
+        self.opened_connections.insert((without_zone(own), without_zone(other)));
     }
 
     /// Whether traffic of the peers with this other end is affected.
@@ -369,6 +382,11 @@ impl Fault {
         let text = format!("{kind} {direction} {proto} {peers:?} {with:?}{connects_to}{unheard}{except}{scope}");
         fnv1a(&text)
     }
+}
+
+/// Rules do not match the zone of a link-local address.
+fn without_zone(end: SocketAddr) -> SocketAddr {
+    SocketAddr::new(end.ip(), end.port())
 }
 
 impl ResolvedScope {

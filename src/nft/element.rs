@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// The longest key: two IPv6 addresses and two ports.
-const MAX_KEY_BYTES: usize = 40;
+/// The longest key: two IPv6 addresses, a protocol and two ports.
+const MAX_KEY_BYTES: usize = 44;
 /// The longest key of a range: an IPv6 address, a protocol and a port.
 const MAX_RANGE_KEY_BYTES: usize = 24;
 

@@ -22,7 +22,7 @@ pub use compile::{
 };
 pub use element::{Element, ElementKey};
 pub use key::{Key, read_address};
-pub use sets::{READ_BACK, disjoint, read_back, renewed};
+pub use sets::{OPENED_CONNECTIONS, READ_BACK, disjoint, read_back, read_ends, read_opened_connection, renewed};
 pub use trial::{feature_trial, reject_trial, write_trial};
 pub use value::{
     Chain, Dynamic, Entry, Family, GATE_SET, Hook, IcmpCode, Order, Per, Rate, Reject, Rule, Ruleset, Set, Stmt, Table,

@@ -1,6 +1,6 @@
 //! The sets that hold a fault's peers and its lease.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use ipnet::IpNet;
@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use super::element::Element;
 use super::key::{Base, Ip, Key, read_address};
 use super::value::{GATE_SET, Set};
-use crate::fault::{Fault, Lifetime, NetnsFacts, Ports, ResolvedPeer};
+use crate::fault::{Fault, Lifetime, NetnsFacts, Ports, Proto, ResolvedPeer};
 
 /// Peers without ports.
 pub(super) const HOSTS: [&str; 2] = ["hosts4", "hosts6"];
@@ -16,6 +16,8 @@ pub(super) const HOSTS: [&str; 2] = ["hosts4", "hosts6"];
 pub(super) const PORTS: [&str; 2] = ["ports4", "ports6"];
 /// Peers whose processes connect to others, with the ports that they connect to.
 pub(super) const OUTGOING: [&str; 2] = ["outgoing4", "outgoing6"];
+/// See [`Fault::opened_connections`].
+pub const OPENED_CONNECTIONS: [&str; 2] = ["connections4", "connections6"];
 /// The other ends that a fault is limited to.
 pub(super) const WITH: [&str; 2] = ["with4", "with6"];
 /// The addresses of this host that belong to a peer of a slow fault.
@@ -109,6 +111,39 @@ pub(super) fn ports(fault: &Fault, ip: Ip) -> Option<Set> {
 pub(super) fn outgoing(fault: &Fault, ip: Ip) -> Option<Set> {
     let key = vec![if fault.is_share() { ip.daddr() } else { ip.saddr() }, Key::L4proto, Key::Dport];
     target_set(ip.name(OUTGOING), ip, key, &fault.connects_to, fault.proto.numbers())
+}
+
+/// The opened connections of one family. The process's end is the key's destination.
+pub(super) fn opened_connections(fault: &Fault, ip: Ip) -> Option<Set> {
+    let mut elements = Vec::new();
+    for (own, other) in &fault.opened_connections {
+        let (version, own_address) = Ip::encode(own.ip());
+        let (_, other_address) = Ip::encode(other.ip());
+        let [own_port, other_port] = [own, other].map(|end| end.port().to_be_bytes());
+        if version == ip {
+            elements.push(Element::one(&[&own_address, &own_port, &other_address, &other_port, Proto::Tcp.numbers()]));
+        }
+    }
+    let key = vec![ip.daddr(), Key::Dport, ip.saddr(), Key::Sport, Key::L4proto];
+    Set::fixed(ip.name(OPENED_CONNECTIONS), key, elements)
+}
+
+/// Decodes an element of an [`OPENED_CONNECTIONS`] set.
+pub fn read_opened_connection(key: &[u8]) -> Option<(SocketAddr, SocketAddr)> {
+    let (ends, _protocol) = key.split_last_chunk::<4>()?;
+    read_ends(ends)
+}
+
+/// Decodes a key that consists of two addresses, each followed by its port.
+pub fn read_ends(key: &[u8]) -> Option<(SocketAddr, SocketAddr)> {
+    let (first, second) = key.split_at(key.len() / 2);
+    Some((read_end(first)?, read_end(second)?))
+}
+
+/// The port is padded to four bytes.
+fn read_end(bytes: &[u8]) -> Option<SocketAddr> {
+    let (address, [high, low, _, _]) = bytes.split_last_chunk()?;
+    Some(SocketAddr::new(read_address(address)?, u16::from_be_bytes([*high, *low])))
 }
 
 /// The peers with ports, as an ICMP error quotes them.

@@ -129,6 +129,7 @@ fn add_companion(plan: &mut FaultPlan, snapshot: &Snapshot, devices: &[u32], ups
         name: plan.fault.name.companion(plan.place.ns.id()?.inode),
         peers: other_peers(plan).cloned().collect(),
         connects_to: Vec::new(),
+        opened_connections: BTreeSet::new(),
         with: own.iter().copied().map(IpNet::from).collect(),
         // The sender's side is the only one that can cut masqueraded traffic to a node behind another upstream.
         direction: if is_two_way_share(&plan.fault) { Direction::Both } else { plan.fault.direction },

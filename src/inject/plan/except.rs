@@ -75,6 +75,7 @@ fn unmatched_note(
             && (fault.with.is_empty() || fault.with.iter().any(|with| overlap(*with, exception.net)))
             && (!is_client || own.iter().any(|address| exception.net.contains(address)));
         let can_match = is_other_end
+            || fault.opened_connections.iter().any(|(_, other)| exception.names(other.ip(), other.port()))
             || selected.iter().any(|peer| peer.meets(exception))
             || gateway_to(snapshot, exception)?.is_some_and(|gateway| has_host(&fault.peers, gateway));
         if can_match {

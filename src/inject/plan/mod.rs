@@ -126,7 +126,7 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
     bad_link::read_facts(snapshot, &fault, &mut facts)?;
     facts.left_to_others = resolved.left_to_others;
     if let Kind::Slow(_) = fault.kind {
-        facts.delay_line = slow::read_links(snapshot, &fault.peers, &facts).with_context(|| in_place(label))?;
+        facts.delay_line = slow::read_links(snapshot, &fault, &facts).with_context(|| in_place(label))?;
     }
 
     // How the fault differs from the real failure, or from what the user may expect.
@@ -208,6 +208,7 @@ fn unnamed_fault(request: &FaultRequest, peers: Vec<ResolvedPeer>, since: String
         kind: request.kind,
         peers,
         connects_to: Vec::new(),
+        opened_connections: BTreeSet::new(),
         with: Vec::new(),
         except: Vec::new(),
         direction: request.direction,

@@ -29,8 +29,14 @@ fn try_plan(host: &Description, kind: Kind, peers: &str) -> Result<Draft> {
 struct Expected {
     peers: &'static str,
     connects_to: &'static str,
+    opened_connections: &'static str,
     owner: &'static str,
     notes: Vec<(NoteKind, &'static str)>,
+}
+
+fn opened_connections(fault: &Fault) -> String {
+    let connections = fault.opened_connections.iter().map(|(own, other)| format!("{own}>{other}"));
+    connections.collect::<Vec<_>>().join(" ")
 }
 
 #[track_caller]
@@ -49,6 +55,7 @@ fn check(case: &str, host: &Description, kind: Kind, peers: &str, expected: &Exp
     };
     assert_eq!(without_labels(&fault.peers), expected.peers, "{case}: peers");
     assert_eq!(without_labels(&fault.connects_to), expected.connects_to, "{case}: connects to");
+    assert_eq!(opened_connections(&fault), expected.opened_connections, "{case}: opened connections");
     assert_eq!(owner, expected.owner, "{case}: owner");
 
     assert_eq!(notes.len(), expected.notes.len(), "{case}: {notes:?}");
@@ -149,7 +156,8 @@ fn a_hung_process_keeps_its_connections_and_the_room_in_its_queue() {
     let host = Description::host("10.0.0.1/24").listener(SERVER, "10.0.0.1:80").own_cgroup(SERVER, "web.service");
     let host = host.connection(SERVER, "10.0.0.1:40000>10.0.0.2:5432");
     let expected = Expected {
-        peers: "10.0.0.1:80 10.0.0.1:40000",
+        peers: "10.0.0.1:80",
+        opened_connections: "10.0.0.1:40000>10.0.0.2:5432",
         owner: "web.service",
         notes: vec![(Difference, "still executes requests")],
         ..Expected::default()
@@ -257,6 +265,7 @@ fn a_moved_server_gets_the_sockets_that_it_has_opened_since_the_plan() {
     let owner = process::include_moved(&snapshot, &found, crate::fault::ProgramSockets::default(), &mut fault).unwrap();
 
     let at_address = fault.peers.iter().filter(|peer| !peer.net.addr().is_loopback());
-    assert_eq!(short_list(at_address.filter_map(|peer| peer.ports)), "2379,40000,2380,40001");
+    assert_eq!(short_list(at_address.filter_map(|peer| peer.ports)), "2379,2380");
+    assert_eq!(opened_connections(&fault), "10.0.0.1:40000>10.0.0.2:2380 10.0.0.1:40001>10.0.0.3:2380");
     assert!(matches!(owner, SocketOwner::Moved { connects_out: true, wildcards, .. } if wildcards.len() == 1));
 }

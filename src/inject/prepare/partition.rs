@@ -1,6 +1,6 @@
 //! Turns the shares of a partition into faults, and compiles them for namespaces of this host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use anyhow::{Context, Result};
@@ -145,6 +145,7 @@ pub(crate) fn block_inbound(mut peers: Vec<ResolvedPeer>, lifetime: Lifetime) ->
         kind: Kind::DeadHost,
         peers,
         connects_to: Vec::new(),
+        opened_connections: BTreeSet::new(),
         with: Vec::new(),
         except: Vec::new(),
         direction: Direction::From,

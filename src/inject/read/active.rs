@@ -35,6 +35,8 @@ pub(crate) struct ActiveFault {
     pub(crate) owner: Option<u32>,
     pub(crate) peers: Vec<ResolvedPeer>,
     pub(crate) connects_to: Vec<ResolvedPeer>,
+    /// See [`Fault::opened_connections`].
+    pub(in crate::inject) opened_connections: BTreeSet<(SocketAddr, SocketAddr)>,
     /// The endpoints that are blocked for a local process's shared user.
     pub(in crate::inject) endpoints: BTreeSet<SocketAddr>,
     pub(in crate::inject) has_companion: bool,
@@ -166,6 +168,7 @@ impl ActiveFault {
             kind: meta.kind,
             peers: self.peers.clone(),
             connects_to: self.connects_to.clone(),
+            opened_connections: self.opened_connections.clone(),
             with: self.with.clone(),
             except: self.except.clone(),
             direction: meta.direction,

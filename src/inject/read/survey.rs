@@ -26,8 +26,8 @@ use crate::nft::encode::{
 };
 use crate::nft::index::FaultSummary;
 use crate::nft::{
-    BLOCKED_MACS, CHECKS_FROM, CHECKS_TO, CONNECTED_MACS, COVERED_SET, ENDPOINT_SETS, Family, GATE_SET, READ_BACK,
-    RUNNING_SET, disjoint, read_back, uncovered,
+    BLOCKED_MACS, CHECKS_FROM, CHECKS_TO, CONNECTED_MACS, COVERED_SET, ENDPOINT_SETS, Family, GATE_SET,
+    OPENED_CONNECTIONS, READ_BACK, RUNNING_SET, disjoint, read_back, read_opened_connection, uncovered,
 };
 
 /// Returns `None` if the ruleset cannot be read. A dry run then assumes that the kernel supports every feature.
@@ -175,6 +175,11 @@ fn read_sets(nft: &Nft, fault: &mut ActiveFault, sets: &HashMap<String, Family>)
         *peers = [disjoint(named.into_iter()), disjoint(others.into_iter())].concat();
     }
 
+    for set in OPENED_CONNECTIONS {
+        let Some(family) = sets.get(set) else { continue };
+        let elements = elements(nft, *family, &table, set)?;
+        fault.opened_connections.extend(elements.iter().filter_map(|element| read_opened_connection(&element.key)));
+    }
     for (set, macs) in [(BLOCKED_MACS, &mut fault.macs.blocked), (CONNECTED_MACS, &mut fault.macs.connected)] {
         let Some(family) = sets.get(set) else { continue };
         macs.extend(elements(nft, *family, &table, set)?.iter().filter_map(|element| element.key.first_chunk()));

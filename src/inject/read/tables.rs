@@ -77,6 +77,7 @@ fn empty_fault(name: &Name, comment: &str, table: &TableInfo) -> ActiveFault {
         owner: table.owner,
         peers: Vec::new(),
         connects_to: Vec::new(),
+        opened_connections: BTreeSet::new(),
         endpoints: [].into(),
         has_companion: false,
         allows_no_hits: false,

@@ -5,15 +5,18 @@ use std::collections::HashSet;
 use anyhow::{Result, ensure};
 use ipnet::IpNet;
 
-use crate::fault::{DelayLine, Link, LinkKind, NetnsFacts, ResolvedPeer};
+use crate::fault::{DelayLine, Fault, Link, LinkKind, NetnsFacts};
 use crate::inject::read::facts::{device, nft_can_name};
 use crate::linux::netlink::route::Interface;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
 
-/// Plans a line for these peers, without its TAP device.
-pub(in crate::inject) fn read(snapshot: &Snapshot, peers: &[ResolvedPeer], facts: &NetnsFacts) -> Result<DelayLine> {
-    let has_peer = |net: &IpNet| peers.iter().any(|peer| peer.net.contains(net) || net.contains(&peer.net));
+/// Plans a line for the fault's peers, without its TAP device.
+pub(in crate::inject) fn read(snapshot: &Snapshot, fault: &Fault, facts: &NetnsFacts) -> Result<DelayLine> {
+    let has_peer = |net: &IpNet| {
+        fault.peers.iter().any(|peer| peer.net.contains(net) || net.contains(&peer.net))
+            || fault.opened_connections.iter().any(|(own, _)| net.contains(&own.ip()))
+    };
     let local: Vec<_> = facts.addresses.iter().copied().filter(has_peer).collect();
     let links = links(snapshot.interfaces()?);
     ensure!(links.len() <= DelayLine::MAX_LINKS, "slow supports at most {} devices", DelayLine::MAX_LINKS);

@@ -239,6 +239,10 @@ impl Source for Description {
         Ok(Vec::new())
     }
 
+    fn tracked_in_any_state(&self) -> Result<Vec<TrackedConnection>> {
+        Ok(Vec::new())
+    }
+
     fn identify(&self, _: &Snapshot, pids: &[ProcessId]) -> Result<Identity> {
         let users = Users { ids: [ROOT].into(), ids_in_rules: vec![ROOT], include_caller: true, exclusive_to: None };
         let own_cgroup = pids.first().and_then(|pid| self.cgroups.get(pid)).cloned();

@@ -101,6 +101,10 @@ impl<N: Borrow<NetNs> + Send + Sync> Source for Live<N> {
         conntrack::established(self.ns.borrow())
     }
 
+    fn tracked_in_any_state(&self) -> Result<Vec<TrackedConnection>> {
+        conntrack::in_any_state(self.ns.borrow())
+    }
+
     fn identify(&self, snapshot: &Snapshot, pids: &[ProcessId]) -> Result<Identity> {
         Identity::read(snapshot, pids)
     }

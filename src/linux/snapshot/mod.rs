@@ -243,6 +243,11 @@ impl<'a> Snapshot<'a> {
         Ok(fill(&self.tracked, || self.source.tracked())?)
     }
 
+    /// Like [`tracked`](Self::tracked), with the connections that are opening or closing. Each call lists them again.
+    pub(crate) fn tracked_in_any_state(&self) -> Result<Vec<TrackedConnection>> {
+        self.source.tracked_in_any_state()
+    }
+
     /// The processes of the whole host, because a process can hold a socket of any namespace.
     pub(crate) fn processes(&self) -> &ProcessTable {
         &self.processes

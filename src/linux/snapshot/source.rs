@@ -36,6 +36,7 @@ pub(super) trait Source: Send + Sync {
     fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Socket>>;
     fn connected_udp(&self) -> Result<Vec<Socket>>;
     fn tracked(&self) -> Result<Vec<TrackedConnection>>;
+    fn tracked_in_any_state(&self) -> Result<Vec<TrackedConnection>>;
     fn identify(&self, snapshot: &Snapshot, pids: &[ProcessId]) -> Result<Identity>;
     /// All namespaces of the host that can be opened, including this one.
     fn namespaces(&self, processes: &Arc<ProcessTable>) -> Result<Namespaces>;

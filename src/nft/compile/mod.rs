@@ -275,13 +275,31 @@ impl Compiler<'_> {
         self.matches_incoming(way, ip).into_iter().chain(self.matches_outgoing(way, ip)).collect()
     }
 
-    /// The conditions that match packets to or from the addresses and ports that the peers serve.
+    /// The conditions that match packets to or from the addresses and ports that the peers serve, and those of their
+    /// opened connections.
     fn matches_incoming(&self, way: Way, ip: Ip) -> Vec<Vec<Stmt>> {
         let (peer, port, other) = match way {
             Way::To => (ip.daddr(), Key::Dport, ip.saddr()),
             Way::From => (ip.saddr(), Key::Sport, ip.daddr()),
         };
-        self.matches_by(ip, &[], [peer, port, other], &[None])
+        let mut alternatives = self.matches_by(ip, &[], [peer, port, other.clone()], &[None]);
+        if let Some(set) = self.set(ip.name(sets::OPENED_CONNECTIONS))
+            && let Some(scope) = self.scope(ip, other)
+        {
+            alternatives.push([vec![Stmt::In(connection_key(way, ip), set.name)], scope].concat());
+        }
+        alternatives
+    }
+
+    /// The condition for a packet that is not at a port of a peer. `None` if no peer has a port of this IP version.
+    fn is_not_served(&self, way: Way, ip: Ip) -> Option<Stmt> {
+        let (address, port) = if way == Way::To { (ip.daddr(), Key::Dport) } else { (ip.saddr(), Key::Sport) };
+        Some(Stmt::NotIn(vec![address, Key::L4proto, port], self.set(ip.name(sets::PORTS))?.name))
+    }
+
+    /// The condition for a packet that is not on an opened connection. `None` if there is none of this IP version.
+    fn is_not_on_opened_connection(&self, way: Way, ip: Ip) -> Option<Stmt> {
+        Some(Stmt::NotIn(connection_key(way, ip), self.set(ip.name(sets::OPENED_CONNECTIONS))?.name))
     }
 
     /// The conditions that match connections opened by the peers' processes, which are identified by the other end's
@@ -365,6 +383,14 @@ impl Compiler<'_> {
     }
 }
 
+/// The keys for a lookup among the [`sets::OPENED_CONNECTIONS`].
+fn connection_key(way: Way, ip: Ip) -> Vec<Key> {
+    match way {
+        Way::To => vec![ip.daddr(), Key::Dport, ip.saddr(), Key::Sport, Key::L4proto],
+        Way::From => vec![ip.saddr(), Key::Sport, ip.daddr(), Key::Dport, Key::L4proto],
+    }
+}
+
 /// Replaces a match on the IP version by a match on the netfilter family, which identifies the version in the IP stack.
 /// `nft list` prints addresses only after such a match.
 fn in_ip_stack(stmt: &mut Stmt) {
@@ -379,7 +405,7 @@ fn in_ip_stack(stmt: &mut Stmt) {
 fn peer_sets(fault: &Fault) -> Vec<Set> {
     let each = |ip| {
         let [hosts, ports, outgoing] = [sets::hosts(fault, ip), sets::ports(fault, ip), sets::outgoing(fault, ip)];
-        [hosts, ports, outgoing, sets::with(fault, ip), sets::quoted(fault, ip)]
+        [hosts, ports, outgoing, sets::opened_connections(fault, ip), sets::with(fault, ip), sets::quoted(fault, ip)]
     };
     let mut sets: Vec<_> = Ip::BOTH.into_iter().flat_map(each).flatten().collect();
     sets.extend(sets::sought(fault));

@@ -4,7 +4,7 @@ use super::super::element::Element;
 use super::statements::{accept, goto, is_tcp};
 use super::tags::{self, has_tag, tag};
 use super::verdict_chains::TO_PEER;
-use super::{Compiler, Ip, Key, Order, Rule, Set, Stmt, rule, sets};
+use super::{Compiler, Ip, Key, Order, Rule, Set, Stmt, Way, rule};
 use crate::fault::{NetnsFacts, Proto, SocketOwner};
 
 /// The sets that hold the endpoints of [`SocketOwner::SharedUsers`], as address, protocol and port.
@@ -21,9 +21,7 @@ impl Compiler<'_> {
         let Some(owner) = &self.facts.processes else { return Vec::new() };
         let mut rules = Vec::new();
         for ip in Ip::BOTH {
-            let Some(mut rest) = self.is_outgoing_connection(ip, [ip.saddr(), Key::Sport, ip.daddr()]) else {
-                continue;
-            };
+            let Some(mut rest) = self.is_outgoing_connection(Way::From, ip) else { continue };
             if let SocketOwner::SharedUsers(..) = owner {
                 let Some(endpoints) = self.set(ip.name(ENDPOINT_SETS)) else { continue };
                 rest.push(Stmt::In(endpoints.key.clone(), endpoints.name));
@@ -57,7 +55,9 @@ impl Compiler<'_> {
         }
         let mut rules = Vec::new();
         for ip in Ip::BOTH {
-            let Some(rest) = self.is_outgoing_connection(ip, [ip.daddr(), Key::Dport, ip.saddr()]) else { continue };
+            let Some(mut rest) = self.is_outgoing_connection(Way::To, ip) else { continue };
+            // An earlier hook has matched these, and a loss must not apply twice.
+            rest.extend(self.is_not_on_opened_connection(Way::To, ip));
             for cgroup in owner.cgroups() {
                 let conditions = self.proto().into_iter().chain([Stmt::Opened(cgroup.clone())]).chain(rest.clone());
                 rules.push(rule(conditions.chain([goto(TO_PEER)])));
@@ -66,15 +66,13 @@ impl Compiler<'_> {
         rules
     }
 
-    /// The conditions for a connection that no other rule matches, from the keys for the process's address, its port and
-    /// the other end's address. `None` if the fault excludes this IP version.
-    fn is_outgoing_connection(&self, ip: Ip, [address, port, other]: [Key; 3]) -> Option<Vec<Stmt>> {
+    /// The conditions for a connection that is not at a served port. `None` if the fault excludes this IP version.
+    fn is_outgoing_connection(&self, way: Way, ip: Ip) -> Option<Vec<Stmt>> {
         // A process that listens only on IPv4 can still connect over IPv6.
-        let is_unnamed = match self.set(ip.name(sets::PORTS)) {
-            Some(served) => Stmt::NotIn(vec![address, Key::L4proto, port], served.name),
-            None => super::statements::is_ip(ip),
-        };
-        Some([is_unnamed].into_iter().chain(self.scope(ip, other)?).collect())
+        let mut conditions = vec![self.is_not_served(way, ip).unwrap_or_else(|| super::statements::is_ip(ip))];
+        let other = if way == Way::To { ip.saddr() } else { ip.daddr() };
+        conditions.extend(self.scope(ip, other)?);
+        Some(conditions)
     }
 
     /// The alternative conditions that match a packet from one of the owner's sockets.

@@ -1,5 +1,6 @@
 //! What is cut in several places at one moment is written before, with shut gates, and opened then.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
@@ -34,6 +35,7 @@ fn rules(segment: &Segment, lifetime: Lifetime) -> Ruleset {
         kind: Kind::DeadHost,
         peers: ["10.99.0.2/32", "fd99::2/128"].map(peer).to_vec(),
         connects_to: Vec::new(),
+        opened_connections: BTreeSet::new(),
         with: Vec::new(),
         except: Vec::new(),
         direction: Direction::From,

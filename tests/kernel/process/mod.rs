@@ -3,4 +3,4 @@
 mod all_sockets;
 mod bystanders;
 
-testkit::shell_modules!(escapes, own_port);
+testkit::shell_modules!(escapes, own_port, shared_ports);

@@ -32,7 +32,7 @@ def relay(connection, host):
 
 
 def send_events(connection):
-    """The first ones use up the immediate ACKs of a new connection."""
+    """Sends EVENTS single bytes. The first few use up the quick ACKs of a new connection."""
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     for _ in range(EVENTS):
         connection.sendall(b".")
@@ -76,6 +76,17 @@ def connect_from(source_port, host):
     connection.sendall(b"ping")
     assert connection.recv(100) == b"ping"
     return connection
+
+
+def echoes(connection, timeout):
+    connection.settimeout(timeout)
+    connection.sendall(b"ping")
+    try:
+        return connection.recv(100) == b"ping"
+    except TimeoutError:
+        return False
+    finally:
+        connection.settimeout(10)
 
 
 def close_first(connection):

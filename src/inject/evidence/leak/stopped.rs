@@ -187,7 +187,7 @@ impl<'a> StoppedTraffic<'a> {
         if self.taken_over.contains(&ip) {
             return false;
         }
-        let is_named = self.fault.peers.iter().any(|peer| peer.names(ip, end.address.port()));
+        let is_named = self.fault.is_peers_end(end.address, other.address);
         if is_named || end.inode.is_some_and(|inode| self.peer_sockets.contains(&inode)) {
             return true;
         }

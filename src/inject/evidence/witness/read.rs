@@ -1,7 +1,6 @@
 //! Reads the judge's input from the kernel. Whether something is a hit is decided only in `judge`.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -20,7 +19,7 @@ use crate::linux::netlink::nft::Nft;
 use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
-use crate::nft::{Recorded, Set, read_address};
+use crate::nft::{Recorded, Set, read_address, read_ends};
 
 /// The start of a search, and what has collected evidence since.
 pub(super) struct ActiveSearch {
@@ -179,12 +178,6 @@ fn add_earliest(flows: &mut BTreeMap<Flow, Instant>, key: &[u8], added: Instant)
 }
 
 fn parse_flow(key: &[u8]) -> Option<Flow> {
-    let (source, destination) = key.split_at(key.len() / 2);
-    Some(Flow { source: parse_end(source)?, destination: parse_end(destination)? })
-}
-
-/// The port is padded to four bytes.
-fn parse_end(bytes: &[u8]) -> Option<SocketAddr> {
-    let (address, [high, low, _, _]) = bytes.split_last_chunk()?;
-    Some(SocketAddr::new(read_address(address)?, u16::from_be_bytes([*high, *low])))
+    let (source, destination) = read_ends(key)?;
+    Some(Flow { source, destination })
 }

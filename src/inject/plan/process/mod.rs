@@ -30,7 +30,7 @@ use crate::fault::{
 };
 use crate::inject::netns::processes::{self, Listener, Processes, implied};
 use crate::inject::read::nftables::Nftables;
-use crate::linux::netlink::sockets::{Protocol, Socket, TcpState};
+use crate::linux::netlink::sockets::{Ends, Protocol, Socket, TcpState};
 use crate::linux::snapshot::{Service, Snapshot};
 use crate::shell;
 
@@ -238,8 +238,7 @@ impl Step<'_> {
                 self.fault.connects_to.push(implied(SocketAddr::new(peer.net.addr(), *port)));
             }
         }
-        self.fault.peers.extend(decision.own_ends.into_iter().map(implied));
-        Ok(())
+        include_connections(decision.opened_connections, &[&host.snapshot, self.snapshot], self.fault)
     }
 
     /// `hush` does not stop the process from connecting or accepting, and an empty `connects_to` states that it never
@@ -299,19 +298,43 @@ fn include_listening_ports(processes: &Processes, fault: &mut Fault) {
     fault.peers.extend(other_ports);
 }
 
-/// Names the local ends of the processes' outgoing connections, because a socket keeps the cgroup and the user that it
-/// was opened with.
+/// Adds the processes' open outgoing connections to the fault. Matching by owner can miss them, because a socket keeps
+/// its original cgroup and user.
 fn include_open_connections(snapshot: &Snapshot, processes: &Processes, fault: &mut Fault) -> Result<()> {
     let closes_them = matches!(fault.kind, Kind::DeadProcess(_) | Kind::Rebooted);
     if closes_them || fault.proto == Proto::Udp || processes.sockets.is_empty() {
         return Ok(());
     }
-    let known: BTreeSet<_> = fault.peers.iter().filter(|peer| !peer.is_named()).cloned().collect();
-    for Socket { local, inode, .. } in snapshot.connections()? {
-        let is_served = || has_endpoint(&processes.serve, *local);
-        if processes.sockets.contains(inode) && !is_served() && !known.contains(&implied(*local)) {
+    let mut opened = BTreeSet::new();
+    for Socket { local, remote, inode, .. } in snapshot.connections()? {
+        if !processes.sockets.contains(inode) || has_endpoint(&processes.serve, *local) {
+            continue;
+        }
+        if !processes.wildcards.iter().any(|listener| listener.port() == local.port()) {
+            opened.insert((*local, *remote));
+        } else if !has_endpoint(&fault.peers, *local) {
+            // A wildcard listener has accepted this connection at an address that no device has, such as 127.0.0.5.
             fault.peers.push(implied(*local));
         }
+    }
+    include_connections(opened, &[snapshot], fault)
+}
+
+/// Adds each connection, and also its addresses after DNAT in each namespace of `path`.
+fn include_connections(mut connections: BTreeSet<Ends>, path: &[&Snapshot], fault: &mut Fault) -> Result<()> {
+    if connections.is_empty() {
+        return Ok(());
+    }
+    for snapshot in path {
+        for tracked in snapshot.tracked_in_any_state()? {
+            if connections.contains(&(tracked.from, tracked.to)) {
+                connections.insert((tracked.from, tracked.server));
+            }
+        }
+    }
+
+    for (own, other) in connections {
+        fault.add_opened_connection(own, other);
     }
     Ok(())
 }

@@ -17,17 +17,19 @@ pub(super) struct Host {
     pub(super) peers: Vec<ResolvedPeer>,
     pub(super) processes: Processes,
     pub(super) sockets: Vec<Socket>,
+    pub(super) snapshot: Snapshot<'static>,
 }
 
 impl Host {
     /// `None` if the listener is not visible, or if the namespace has disappeared.
-    fn inspect(located: &Located, all_peers: &[ResolvedPeer]) -> Option<Self> {
+    fn inspect(located: Located, all_peers: &[ResolvedPeer]) -> Option<Self> {
         let peers: Vec<_> = all_peers.iter().filter(|peer| located.peers.contains(&peer.net)).cloned().collect();
         let processes = processes::find(&located.snapshot, &peers, &located.peers).ok()?;
         if !matches!(processes.listener, Listener::Found | Listener::Exempt) {
             return None;
         }
-        Some(Self { peers, processes, sockets: located.snapshot.writable_tcp().ok()?.copied().collect() })
+        let sockets = located.snapshot.writable_tcp().ok()?.copied().collect();
+        Some(Self { peers, processes, sockets, snapshot: located.snapshot })
     }
 
     fn is_named(&self, port: u16) -> bool {
@@ -82,7 +84,7 @@ impl<'a> Surroundings<'a> {
             // A peer that was not worth a search may have another address of the same namespace.
             let ips = located.snapshot.ips().unwrap_or_default();
             located.peers.extend(ips.into_iter().map(ipnet::IpNet::from));
-            if let Some(host) = Host::inspect(&located, peers) {
+            if let Some(host) = Host::inspect(located, peers) {
                 peers.retain(|peer| !host.peers.contains(peer));
                 hosts.push(host);
             }

@@ -6,13 +6,14 @@ use std::net::SocketAddr;
 
 use super::traffic::Traffic;
 use crate::fault::{Note, Ports, short_list};
+use crate::linux::netlink::sockets::{Ends, Socket};
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Decision {
     /// No program on the process's host can connect to these ports.
     pub(super) blocked: BTreeSet<u16>,
-    /// The process's ends of its outgoing connections to other ports.
-    pub(super) own_ends: BTreeSet<SocketAddr>,
+    /// The process's outgoing connections to other ports.
+    pub(super) opened_connections: BTreeSet<Ends>,
     /// Ports that the process uses, and that are not blocked.
     reachable: BTreeSet<u16>,
     /// Whether the fault affects an outgoing connection of the process.
@@ -28,22 +29,18 @@ pub(super) fn decide(traffic: &Traffic, same_port_servers: &BTreeSet<SocketAddr>
     let callbacks = traffic.accepted.iter().map(|socket| SocketAddr::new(socket.remote.ip(), socket.local.port()));
     ports.extend(callbacks.filter(|callback| same_port_servers.contains(callback)).map(|callback| callback.port()));
     let blocked = &ports - &traffic.others.iter().map(|socket| socket.remote.port()).collect();
-    let own_ends = own_ends(traffic, |port| blocked.contains(&port));
-    Decision { reachable: &ports - &blocked, blocked, own_ends, ends_connections: !traffic.opened.is_empty() }
+    let opened_connections = opened_connections(traffic, |port| blocked.contains(&port));
+    Decision { reachable: &ports - &blocked, blocked, opened_connections, ends_connections: !traffic.opened.is_empty() }
 }
 
 /// Adds only the established connections that the `--connects-to` ports miss.
 pub(super) fn without_guess(traffic: &Traffic, explicit: &[Ports]) -> Decision {
-    let own_ends = own_ends(traffic, |port| explicit.iter().any(|ports| ports.contains(port)));
-    Decision { own_ends, ends_connections: !traffic.opened.is_empty(), ..Decision::default() }
+    let opened_connections = opened_connections(traffic, |port| explicit.iter().any(|ports| ports.contains(port)));
+    Decision { opened_connections, ends_connections: !traffic.opened.is_empty(), ..Decision::default() }
 }
 
-/// Linux can give the same ephemeral port to connections with different destinations. Such an end is skipped if another
-/// program has it too.
-fn own_ends(traffic: &Traffic, is_blocked: impl Fn(u16) -> bool) -> BTreeSet<SocketAddr> {
-    let opened = traffic.opened.iter().filter(|socket| !is_blocked(socket.remote.port()));
-    let ends: BTreeSet<_> = opened.map(|socket| socket.local).collect();
-    &ends - &traffic.others.iter().map(|socket| socket.local).collect()
+fn opened_connections(traffic: &Traffic, is_blocked: impl Fn(u16) -> bool) -> BTreeSet<Ends> {
+    traffic.opened.iter().filter(|socket| !is_blocked(socket.remote.port())).map(Socket::ends).collect()
 }
 
 impl Decision {
@@ -84,11 +81,15 @@ mod tests {
     use super::super::traffic::sockets;
     use super::*;
 
+    fn own_ends(decision: &Decision) -> String {
+        short_list(decision.opened_connections.iter().map(|(own, _)| own).collect::<Vec<_>>())
+    }
+
     /// Decides with a server on 10.0.0.2:2379. Returns the blocked ports, the own ends and the reachable ports.
     fn decided(opened: &str, accepted: &str, others: &str) -> [String; 3] {
         let traffic = Traffic { opened: sockets(opened), accepted: sockets(accepted), others: sockets(others) };
         let decision = decide(&traffic, &["10.0.0.2:2379".parse().unwrap()].into(), BTreeSet::new());
-        [short_list(decision.blocked), short_list(decision.own_ends), short_list(decision.reachable)]
+        [short_list(&decision.blocked), own_ends(&decision), short_list(&decision.reachable)]
     }
 
     #[test]
@@ -101,7 +102,7 @@ mod tests {
     fn a_port_that_another_program_uses_stays_open() {
         let opened = "10.0.0.1:40000>10.0.0.2:5432";
         assert_eq!(decided(opened, "", "10.0.0.1:40001>10.0.0.3:5432"), ["", "10.0.0.1:40000", "5432"]);
-        assert_eq!(decided(opened, "", "10.0.0.1:40000>10.0.0.3:5432"), ["", "", "5432"]);
+        assert_eq!(decided(opened, "", "10.0.0.1:40000>10.0.0.3:5432"), ["", "10.0.0.1:40000", "5432"]);
     }
 
     #[test]
@@ -113,6 +114,6 @@ mod tests {
     fn explicit_ports_leave_only_established_connections_to_detect() {
         let opened = sockets("10.0.0.1:40000>10.0.0.2:5432 10.0.0.1:40001>10.0.0.2:80");
         let decision = without_guess(&Traffic { opened, ..Traffic::default() }, &[Ports { first: 80, last: 80 }]);
-        assert_eq!([short_list(decision.blocked), short_list(decision.own_ends)], ["", "10.0.0.1:40000"]);
+        assert_eq!([short_list(&decision.blocked), own_ends(&decision)], ["", "10.0.0.1:40000"]);
     }
 }

@@ -59,8 +59,8 @@ pub struct Socket {
     pub ms_since_received: u32,
     /// The time from the last data in either direction to the last ACK that arrived. Retransmitted data counts.
     pub ms_from_data_to_ack: u32,
-    /// How long this end may delay an ACK. On a slow link, that is up to a round trip. Only the process that has listed
-    /// the socket needs it.
+    /// How long this end may delay an ACK. With a high latency, that is up to a round trip. Not serialized, so it is zero
+    /// in a socket from another process.
     #[serde(skip)]
     pub ack_delay: Duration,
     /// Segments without data that this end has sent. Most of them are ACKs.

@@ -21,8 +21,8 @@ use super::statements::{accept, goto, is_udp, jump, opens_connection};
 use super::tags::{self, has_tag, lacks_tag, tag};
 use super::twin::counting_name;
 use super::{
-    Chain, Compiler, FIRST, Family, Hook, Ip, Key, LAST, Order, Rule, Set, Stmt, Table, Verdict, Way, chain,
-    in_ip_stack, mentions, rule, sets, when,
+    Chain, Compiler, FIRST, Family, Hook, Ip, LAST, Order, Rule, Set, Stmt, Table, Verdict, Way, chain, in_ip_stack,
+    mentions, rule, when,
 };
 use crate::fault::ResolvedScope;
 
@@ -92,13 +92,15 @@ impl Compiler<'_> {
     /// The connections that a local peer's process opens have none of the peer's ports. So these rules record all of
     /// the program's loopback flows, except for those that it serves as the peer: their packets go in direction `served`.
     fn local_process_flows(&self, is_loopback: &Stmt, served: Way, record: &str) -> Vec<Rule> {
-        let of = |ip: Ip| {
-            let own_end = if served == Way::From { [ip.saddr(), Key::Sport] } else { [ip.daddr(), Key::Dport] };
-            let [address, port] = own_end;
-            let is_client = Stmt::NotIn(vec![address, Key::L4proto, port], self.set(ip.name(sets::PORTS))?.name);
-            Some(rule([is_loopback.clone(), is_client, goto(record)]))
-        };
-        Ip::BOTH.into_iter().filter(|_| self.facts.processes.is_some()).filter_map(of).collect()
+        let mut rules = Vec::new();
+        for ip in Ip::BOTH {
+            let mut is_client = Vec::from_iter(self.is_not_served(served, ip));
+            is_client.extend(self.is_not_on_opened_connection(served, ip));
+            if self.facts.processes.is_some() && !is_client.is_empty() {
+                rules.push(rule([vec![is_loopback.clone()], is_client, vec![goto(record)]].concat()));
+            }
+        }
+        rules
     }
 
     /// Tags the program's packets to the peers in the `inet` table of a slow fault.

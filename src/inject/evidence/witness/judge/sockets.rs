@@ -15,7 +15,7 @@ use crate::linux::netlink::sockets::{Ends, MIN_ACK_DELAY, Socket, TcpState};
 /// kernel's clock lasts up to 10 ms.
 const ACK_MARGIN: Duration = Duration::from_millis(30);
 /// The wait for an ACK on a fast link.
-const ACK_DELAY: Duration = MIN_ACK_DELAY.saturating_add(ACK_MARGIN);
+const MIN_ACK_WAIT: Duration = MIN_ACK_DELAY.saturating_add(ACK_MARGIN);
 /// Less data is a single request or reply.
 pub(super) const MIN_TRANSFER_BYTES: u64 = 32 << 10;
 
@@ -242,14 +242,14 @@ impl SocketTable {
     /// ACK, the sender would repeat its old data, which looks like new data.
     pub(crate) fn time_until_acknowledged(&self, fault: &Fault) -> Duration {
         // The sockets of a NATed connection may not be visible.
-        let mut longest = if self.has_nated(fault) { ACK_DELAY } else { Duration::ZERO };
+        let mut longest = if self.has_nated(fault) { MIN_ACK_WAIT } else { Duration::ZERO };
         for &flow in self.by_flow.keys() {
             let is_own = fault.is_own_check(flow.source) || fault.is_own_check(flow.destination);
             if is_own || !fault.is_about(flow.source, flow.destination) {
                 continue;
             }
             if self.in_use(flow).is_some_and(|sender| sender.unsent > 0) {
-                longest = longest.max(ACK_DELAY);
+                longest = longest.max(MIN_ACK_WAIT);
             }
             // The sender's socket would show exactly whether an ACK is missing.
             if self.get(flow.reversed()).is_none() {

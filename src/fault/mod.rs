@@ -44,6 +44,7 @@ pub(crate) use peer::{deserialize_peers, has_endpoint, has_host, parse_endpoint}
 pub(crate) use request::ResolvedRequest;
 pub use request::{FaultRequest, Overrides, PartitionRequest, Sides, parse_hosts, parse_names_or_peers, same_family};
 pub use scope::{Contact, ProgramScope, ResolvedScope};
+pub(crate) use spec::without_zone;
 pub use spec::{
     CHECK_PORTS, Fault, HEALTH_CHECK_PORTS, HitCheck, Lifetime, Member, Name, PartitionExtent, VERIFICATION_PORTS,
 };

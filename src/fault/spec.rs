@@ -384,8 +384,8 @@ impl Fault {
     }
 }
 
-/// Rules do not match the zone of a link-local address.
-fn without_zone(end: SocketAddr) -> SocketAddr {
+/// Removes the zone of a link-local address. Packets, rules and peers have none.
+pub(crate) fn without_zone(end: SocketAddr) -> SocketAddr {
     SocketAddr::new(end.ip(), end.port())
 }
 

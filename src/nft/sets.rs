@@ -115,17 +115,28 @@ pub(super) fn outgoing(fault: &Fault, ip: Ip) -> Option<Set> {
 
 /// The opened connections of one family. The process's end is the key's destination.
 pub(super) fn opened_connections(fault: &Fault, ip: Ip) -> Option<Set> {
-    let mut elements = Vec::new();
-    for (own, other) in &fault.opened_connections {
-        let (version, own_address) = Ip::encode(own.ip());
-        let (_, other_address) = Ip::encode(other.ip());
-        let [own_port, other_port] = [own, other].map(|end| end.port().to_be_bytes());
-        if version == ip {
-            elements.push(Element::one(&[&own_address, &own_port, &other_address, &other_port, Proto::Tcp.numbers()]));
-        }
-    }
+    let elements = connection_elements(ip, fault.opened_connections.iter().copied(), &[Proto::Tcp.numbers()]);
     let key = vec![ip.daddr(), Key::Dport, ip.saddr(), Key::Sport, Key::L4proto];
     Set::fixed(ip.name(OPENED_CONNECTIONS), key, elements)
+}
+
+/// Encodes the connections of one family as two addresses, each followed by its port, and then the `extra` fields.
+pub(super) fn connection_elements(
+    ip: Ip,
+    connections: impl Iterator<Item = (SocketAddr, SocketAddr)>,
+    extra: &[&[u8]],
+) -> Vec<Element> {
+    let mut elements = Vec::new();
+    for (first, second) in connections {
+        let (first_ip, first_address) = Ip::encode(first.ip());
+        let (second_ip, second_address) = Ip::encode(second.ip());
+        if first_ip == ip && second_ip == ip {
+            let ends: [&[u8]; 4] =
+                [&first_address, &first.port().to_be_bytes(), &second_address, &second.port().to_be_bytes()];
+            elements.push(Element::one(&[&ends, extra].concat()));
+        }
+    }
+    elements
 }
 
 /// Decodes an element of an [`OPENED_CONNECTIONS`] set.

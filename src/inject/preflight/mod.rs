@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use super::fault_plan::{FaultPlan, FaultPlans, stamp};
 use crate::error::Usage;
 use crate::fault::partition::shares::NodeFacts;
-use crate::fault::{Fault, Gateway, Overrides, ProgramScope, ResolvedPeer, in_place, is_single};
+use crate::fault::{Fault, Gateway, Overrides, ProgramScope, ResolvedPeer, in_place, is_single, without_zone};
 use crate::id::ProcessId;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
 use crate::inject::plan::routing;
@@ -231,7 +231,7 @@ fn is_next_hop(gateway: &Gateway, next_hop: IpAddr, next_hop_mac: Option<&[u8]>)
 
 fn login_lockout(Socket { local, remote, .. }: &Socket, fault: &Fault, detail: &str) -> Error {
     // `--except` does not accept the zone of a link-local address.
-    let exception = SocketAddr::new(local.ip(), local.port());
+    let exception = without_zone(*local);
     lockout(fault, &format!("the SSH connection from {remote} to {local}{detail}"), exception)
 }
 

@@ -51,6 +51,7 @@ pub struct Snapshot<'a> {
     tcp: OnceLock<Vec<Socket>>,
     connected_udp: OnceLock<Vec<Socket>>,
     tracked: OnceLock<Vec<TrackedConnection>>,
+    tracked_in_any_state: OnceLock<Vec<TrackedConnection>>,
 }
 
 impl<'a> Snapshot<'a> {
@@ -72,6 +73,7 @@ impl<'a> Snapshot<'a> {
             tcp: OnceLock::new(),
             connected_udp: OnceLock::new(),
             tracked: OnceLock::new(),
+            tracked_in_any_state: OnceLock::new(),
         }
     }
 
@@ -243,9 +245,9 @@ impl<'a> Snapshot<'a> {
         Ok(fill(&self.tracked, || self.source.tracked())?)
     }
 
-    /// Like [`tracked`](Self::tracked), with the connections that are opening or closing. Each call lists them again.
-    pub(crate) fn tracked_in_any_state(&self) -> Result<Vec<TrackedConnection>> {
-        self.source.tracked_in_any_state()
+    /// Like [`tracked`](Self::tracked), with the connections that are opening or closing.
+    pub(crate) fn tracked_in_any_state(&self) -> Result<&[TrackedConnection]> {
+        Ok(fill(&self.tracked_in_any_state, || self.source.tracked_in_any_state())?)
     }
 
     /// The processes of the whole host, because a process can hold a socket of any namespace.

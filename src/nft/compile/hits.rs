@@ -4,12 +4,10 @@
 //! The rules leave out what a single packet shows to be no program's work. Whether a flow is left over from before the
 //! fault depends on its sockets, so the fault's holder decides that.
 
-use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use etherparse::{icmpv4, icmpv6};
 
-use super::super::element::Element;
 use super::super::key::{ACK, FIN, RST, SYN};
 use super::neighbours::asks;
 use super::scope::dynamic_set;
@@ -149,19 +147,7 @@ impl Compiler<'_> {
     }
 
     fn leftover_set(&self, ip: Ip) -> Option<Set> {
-        let mut elements = Vec::new();
-        for [source, destination] in &self.facts.leftovers {
-            let ports = [source.port().to_be_bytes(), destination.port().to_be_bytes()];
-            match (ip, source.ip(), destination.ip()) {
-                (Ip::V4, IpAddr::V4(from), IpAddr::V4(to)) => {
-                    elements.push(Element::one(&[&from.octets(), &ports[0], &to.octets(), &ports[1]]));
-                }
-                (Ip::V6, IpAddr::V6(from), IpAddr::V6(to)) => {
-                    elements.push(Element::one(&[&from.octets(), &ports[0], &to.octets(), &ports[1]]));
-                }
-                _ => {}
-            }
-        }
+        let elements = sets::connection_elements(ip, self.facts.leftovers.iter().copied().map(Into::into), &[]);
         Set::fixed(ip.name(Recorded::Leftover.set_names()), Recorded::Leftover.key(ip), elements)
     }
 

@@ -4,10 +4,7 @@
 //! no error. A socket keeps the cgroup in which it or its listener was opened, so older sockets are recognized by their
 //! addresses.
 
-use std::net::SocketAddr;
-
-use super::super::element::Element;
-use super::super::sets::PORTS;
+use super::super::sets::{PORTS, connection_elements};
 use super::statements::{accept, goto, is_ip, is_tcp};
 use super::tags::{self, has_tag, tag};
 use super::{
@@ -107,14 +104,7 @@ fn matches_member(member: &Member, end: End) -> Vec<Vec<Stmt>> {
 
 /// `None` if there are none of this IP version.
 fn older_connections(members: &[Member], ip: Ip) -> Option<Set> {
-    let port = |end: &SocketAddr| end.port().to_be_bytes();
-    let mut elements = Vec::new();
-    for (sender, receiver) in members.iter().flat_map(|member| &member.blocked_connections) {
-        let (version, from) = Ip::encode(sender.ip());
-        let (_, to) = Ip::encode(receiver.ip());
-        if version == ip {
-            elements.push(Element::one(&[&from, &port(sender), &to, &port(receiver)]));
-        }
-    }
+    let connections = members.iter().flat_map(|member| &member.blocked_connections);
+    let elements = connection_elements(ip, connections.copied(), &[]);
     Set::fixed(ip.name(OLDER), vec![ip.saddr(), Key::Sport, ip.daddr(), Key::Dport], elements)
 }

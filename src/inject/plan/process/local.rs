@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use super::traffic::{Traffic, is_internal};
-use crate::fault::{Note, ResolvedPeer, short_list};
+use crate::fault::{Note, ResolvedPeer, short_list, without_zone};
 use crate::linux::netlink::sockets::Socket;
 
 const OWN_CGROUP: &str = "run it in its own cgroup (a service, a container or `systemd-run --scope`); -v shows why \
@@ -50,9 +50,8 @@ pub(super) fn without_guess(traffic: &Traffic) -> Decision {
     Decision { reachable, ..Decision::default() }
 }
 
-/// Without the scope of a link-local address, which rules do not match.
 fn remote(socket: &Socket) -> SocketAddr {
-    SocketAddr::new(socket.remote.ip(), socket.remote.port())
+    without_zone(socket.remote)
 }
 
 impl Decision {

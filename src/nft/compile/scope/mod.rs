@@ -92,11 +92,14 @@ impl Compiler<'_> {
     /// The connections that a local peer's process opens have none of the peer's ports. So these rules record all of
     /// the program's loopback flows, except for those that it serves as the peer: their packets go in direction `served`.
     fn local_process_flows(&self, is_loopback: &Stmt, served: Way, record: &str) -> Vec<Rule> {
+        if self.facts.processes.is_none() {
+            return Vec::new();
+        }
         let mut rules = Vec::new();
         for ip in Ip::BOTH {
             let mut is_client = Vec::from_iter(self.is_not_served(served, ip));
             is_client.extend(self.is_not_on_opened_connection(served, ip));
-            if self.facts.processes.is_some() && !is_client.is_empty() {
+            if !is_client.is_empty() {
                 rules.push(rule([vec![is_loopback.clone()], is_client, vec![goto(record)]].concat()));
             }
         }

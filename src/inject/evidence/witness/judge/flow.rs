@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use crate::fault::without_zone;
 use crate::linux::netlink::sockets::Socket;
 
 /// One direction of a connection. For a protocol without ports, the ports are meaningless.
@@ -14,7 +15,6 @@ pub(crate) struct Flow {
 impl Flow {
     /// A packet does not have the zone of a link-local address.
     pub(crate) fn sent_by(socket: &Socket) -> Self {
-        let without_zone = |end: SocketAddr| SocketAddr::new(end.ip(), end.port());
         Self { source: without_zone(socket.local), destination: without_zone(socket.remote) }
     }
 

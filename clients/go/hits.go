@@ -59,10 +59,7 @@ func (o outcome) problem() error {
 }
 
 func (f *Fault) requestOutcome(heal, later bool) (result outcome, err error) {
-	fields := map[string]any{"do": "outcome", "key": f.key, "heal": heal, requireHitsField: f.requiresHits}
-	if later && f.session.hasCapability(laterCapability) {
-		fields["later"] = true
-	}
+	fields := map[string]any{"do": "outcome", "key": f.key, "heal": heal, "later": later}
 	err = f.session.Request(fields, &result)
 	return result, err
 }

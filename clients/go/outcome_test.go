@@ -133,7 +133,7 @@ func TestIdenticalFaultRestartsWithALeaseOrOutsideTests(t *testing.T) {
 }
 
 func TestLostFaultFailsWithoutRequireHits(t *testing.T) {
-	reply := `{"ok":{"capabilities":["outcomes"],"verdict":"lost","fails":true,"packets":[1,1],"problems":["stalled"]}}`
+	reply := `{"ok":{"version":"0.8.0","verdict":"lost","fails":true,"packets":[1,1],"problems":["stalled"]}}`
 	directory := t.TempDir()
 	writeFile(t, filepath.Join(directory, "playdead"), "#!/bin/sh\nwhile read -r request; do echo '"+reply+"'; done\n")
 	t.Setenv("PATH", directory)

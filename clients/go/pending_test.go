@@ -10,17 +10,17 @@ import (
 	"playdead"
 )
 
-// pendingSession takes an event file, a capability and the final reply. The first outcome with "later" is pending.
+// pendingSession takes an event file and the final reply. The first outcome with "later" is pending.
 const pendingSession = `
 later='{"verdict":"untested","fails":true,"pending":true,"packets":[0,0],"problems":["too early"]}'
 while read -r request; do
   case $request in
-    *capabilities*) reply='{"capabilities":["outcomes","'$1'"]}' ;;
+    *capabilities*) reply='{"version":"0.8.0"}' ;;
     *'"inject"'*'"require-hits":false'*) echo optional >>"$0"; reply={} ;;
     *'"inject"'*) reply={} ;;
-    *'"later":true'*) echo later >>"$0"; reply=$later; later=$2 ;;
-    *'"heal":true'*) echo heal >>"$0"; reply=$2 ;;
-    *) echo read >>"$0"; reply=$2 ;;
+    *'"later":true'*) echo later >>"$0"; reply=$later; later=$1 ;;
+    *'"heal":true'*) echo heal >>"$0"; reply=$1 ;;
+    *) echo read >>"$0"; reply=$1 ;;
   esac
   echo "{\"ok\":$reply}"
 done`
@@ -33,7 +33,7 @@ const (
 type scriptedTest func(t testing.TB, session *playdead.Session, log func(event string))
 
 // expectEvents runs a test once with each final reply, and compares the order of its requests and events.
-func expectEvents(t *testing.T, capability, expected string, test scriptedTest) {
+func expectEvents(t *testing.T, expected string, test scriptedTest) {
 	t.Helper()
 	for reply, report := range map[string]string{testedReply: "", untestedReply: "error: db matched no packets"} {
 		path := filepath.Join(t.TempDir(), "events")
@@ -42,7 +42,7 @@ func expectEvents(t *testing.T, capability, expected string, test scriptedTest) 
 			t.Fatal(err)
 		}
 		expectReport(t, report, func(t testing.TB) {
-			session := playdead.Connect(t, "sh", "-c", pendingSession, path, capability, reply)
+			session := playdead.Connect(t, "sh", "-c", pendingSession, path, reply)
 			test(t, session, func(event string) { fmt.Fprintln(file, event) })
 		})
 		file.Close()
@@ -53,7 +53,7 @@ func expectEvents(t *testing.T, capability, expected string, test scriptedTest) 
 }
 
 func TestPendingVerdictIsGivenBeforeTheOtherCleanups(t *testing.T) {
-	expectEvents(t, "later", "later read returned later cleanup", func(t testing.TB, session *playdead.Session, log func(string)) {
+	expectEvents(t, "later read returned later cleanup", func(t testing.TB, session *playdead.Session, log func(string)) {
 		fault := playdead.DeadProcess(t, discard, playdead.Using(session), playdead.RequireHits())
 		t.Cleanup(func() { log("cleanup") })
 		fault.Heal()
@@ -64,14 +64,14 @@ func TestPendingVerdictIsGivenBeforeTheOtherCleanups(t *testing.T) {
 }
 
 func TestFaultThatTheCleanupHealsIsJudgedAtOnce(t *testing.T) {
-	expectEvents(t, "later", "later later cleanup", func(t testing.TB, session *playdead.Session, log func(string)) {
+	expectEvents(t, "later later cleanup", func(t testing.TB, session *playdead.Session, log func(string)) {
 		t.Cleanup(func() { log("cleanup") })
 		playdead.DeadProcess(t, discard, playdead.Using(session), playdead.RequireHits())
 	})
 }
 
 func TestCloseAsksAgainForAPendingVerdict(t *testing.T) {
-	expectEvents(t, "later", "later later closed", func(t testing.TB, session *playdead.Session, log func(string)) {
+	expectEvents(t, "later later closed", func(t testing.TB, session *playdead.Session, log func(string)) {
 		playdead.DeadProcess(t, discard, playdead.Using(session), playdead.RequireHits()).Heal()
 		reportError(t, session.Close())
 		log("closed")
@@ -79,15 +79,13 @@ func TestCloseAsksAgainForAPendingVerdict(t *testing.T) {
 }
 
 func TestFaultOutsideATestIsJudgedByHeal(t *testing.T) {
-	expectEvents(t, "later", "heal", func(t testing.TB, session *playdead.Session, _ func(string)) {
+	expectEvents(t, "heal", func(t testing.TB, session *playdead.Session, _ func(string)) {
 		reportError(t, injectRequired(t, session).Heal())
 	})
 }
 
-func TestOnlyABinaryThatKnowsTheFieldsGetsThem(t *testing.T) {
-	for capability, expected := range map[string]string{"later": "optional later later", "scope": "heal"} {
-		expectEvents(t, capability, expected, func(t testing.TB, session *playdead.Session, _ func(string)) {
-			playdead.DeadProcess(t, discard, playdead.Using(session), playdead.NoRequireHits())
-		})
-	}
+func TestNoRequireHitsIsSentWithTheInjection(t *testing.T) {
+	expectEvents(t, "optional later later", func(t testing.TB, session *playdead.Session, _ func(string)) {
+		playdead.DeadProcess(t, discard, playdead.Using(session), playdead.NoRequireHits())
+	})
 }

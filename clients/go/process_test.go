@@ -4,7 +4,6 @@ import (
 	"errors"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -56,48 +55,9 @@ func TestChildOfKilledTestDoesNotKeepTheFault(t *testing.T) {
 	}
 }
 
-func TestMissingOrOldBinary(t *testing.T) {
-	directory := t.TempDir()
-	t.Setenv("PATH", directory)
+func TestMissingBinary(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
 	if _, err := playdead.Start(); !errors.Is(err, exec.ErrNotFound) || !strings.Contains(err.Error(), "install it") {
-		t.Error(err)
-	}
-	for _, reply := range []string{`{"error":"invalid request","code":2}`, `{"ok":{"capabilities":["slow"]}}`} {
-		program := "#!/bin/sh\nwhile read -r request; do echo '" + reply + "'; done\n"
-		if err := os.WriteFile(filepath.Join(directory, "playdead"), []byte(program), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		session, err := playdead.Start()
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, pidErr := session.Inject("dead-host", []string{discard}, playdead.Pid(os.Getpid()))
-		_, groupsErr := session.PartitionTargets([][]playdead.Target{{playdead.Pod("a/b")}, {playdead.Pod("a/c")}})
-		_, flapErr := session.Inject("dead-host", []string{discard}, playdead.Flap(time.Second, time.Second))
-		_, plainErr := session.Inject("dead-host", []string{discard})
-		for _, err := range []error{pidErr, groupsErr, flapErr, plainErr, session.WaitForQuorum(time.Second, playdead.Nodes("."))} {
-			if err == nil || !strings.Contains(err.Error(), "binary is too old") {
-				t.Error(err)
-			}
-		}
-		session.Close()
-	}
-}
-
-func TestBinaryWithoutScopes(t *testing.T) {
-	directory := t.TempDir()
-	t.Setenv("PATH", directory)
-	program := "#!/bin/sh\nwhile read -r request; do echo '" + `{"ok":{"capabilities":["outcomes"]}}` + "'; done\n"
-	if err := os.WriteFile(filepath.Join(directory, "playdead"), []byte(program), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	session, err := playdead.Start()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer session.Close()
-	_, err = session.Inject("dead-host", []string{discard}, playdead.ScopeProcess())
-	if err == nil || !strings.Contains(err.Error(), "too old for scoped faults") {
 		t.Error(err)
 	}
 }

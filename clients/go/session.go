@@ -15,12 +15,11 @@ import (
 
 // Session is a `playdead session` child process. It closes when the calling process exits or is killed.
 type Session struct {
-	lock     sync.Mutex
-	process  *process
-	output   *json.Decoder
-	isStrict bool
-	// capabilities is nil until a request needs one.
-	capabilities map[string]bool
+	lock             sync.Mutex
+	process          *process
+	output           *json.Decoder
+	isStrict         bool
+	isVersionChecked bool
 	// faultsLock guards lastKey, users, faults and the state of each fault. Take it before lock.
 	faultsLock sync.Mutex
 	lastKey    int
@@ -37,10 +36,9 @@ type Fault struct {
 	Notes   []string
 	session *Session
 	// key identifies this injection in the session, even after a successor has taken its name.
-	key          string
-	target       []Option
-	requiresHits bool
-	hasLease     bool
+	key      string
+	target   []Option
+	hasLease bool
 	// belongsToTest is set if a test's cleanup reports the verdict.
 	belongsToTest bool
 	// healed is nil until the fault is healed, or its session ends and leaves it to its lease. It is final unless it is pending.
@@ -67,10 +65,11 @@ func StartCommand(program string, arguments ...string) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.loadCapabilities(); err != nil {
-		if s.process.exitErr == nil {
+	if err := s.checkVersion(); err != nil {
+		if s.process.hasStopped && s.process.exitErr == nil {
 			err = fmt.Errorf("%w; the command must pass its stdin to the session, as `docker run -i` does", err)
 		}
+		s.process.stop()
 		return nil, err
 	}
 	return sendStrict(s)
@@ -135,12 +134,7 @@ func (s *Session) inject(fields map[string]any, options []Option) (*Fault, error
 	s.lastKey++
 	key := fmt.Sprint("go-", s.lastKey)
 	fault := &Fault{session: s, key: key, target: targetOf(fields)}
-	fault.requiresHits = fields[requireHitsField] != false
 	fault.hasLease = fields["for"] != nil
-	delete(fields, requireHitsField)
-	if !fault.requiresHits && s.hasCapability(laterCapability) {
-		fields[requireHitsField] = false
-	}
 
 	if err := s.Request(fields, fault, Field("key", key)); err != nil {
 		return fault, err
@@ -239,17 +233,26 @@ func (s *Session) Request(fields map[string]any, result any, options ...Option) 
 	}
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	if err := s.checkCapabilities(fields); err != nil {
+	if err := s.checkVersion(); err != nil {
 		return err
 	}
 	return s.exchange(fields, result)
 }
+
+// requestError is the session's reply to a request that failed.
+type requestError struct {
+	message string
+	code    int
+}
+
+func (e requestError) Error() string { return e.message }
 
 // exchange sends one request and reads its reply. The caller holds s.lock.
 func (s *Session) exchange(fields map[string]any, result any) error {
 	answer := struct {
 		OK    any
 		Error string
+		Code  int
 	}{OK: result}
 	err := json.NewEncoder(s.process.input).Encode(fields)
 	if err == nil {
@@ -264,7 +267,7 @@ func (s *Session) exchange(fields map[string]any, result any) error {
 		return fmt.Errorf("playdead session has ended (%v): %s", s.process.command.ProcessState, s.process.stderr)
 	}
 	if answer.Error != "" {
-		return errors.New(answer.Error)
+		return requestError{answer.Error, answer.Code}
 	}
 	return nil
 }

@@ -176,12 +176,10 @@ func TestStrictCommand(t *testing.T) {
 	}
 }
 
-func TestStrictRejectsAnOldSessionOrABadValue(t *testing.T) {
-	for value, message := range map[string]string{"1": "too old for PLAYDEAD_STRICT", "2": "invalid PLAYDEAD_STRICT"} {
-		t.Setenv("PLAYDEAD_STRICT", value)
-		_, err := playdead.StartCommand("sh", "-c", pendingSession, os.DevNull, "later", testedReply)
-		if err == nil || !strings.Contains(err.Error(), message) {
-			t.Error(value, err)
-		}
+func TestStrictRejectsABadValue(t *testing.T) {
+	t.Setenv("PLAYDEAD_STRICT", "2")
+	_, err := playdead.StartCommand("sh", "-c", pendingSession, os.DevNull, testedReply)
+	if err == nil || !strings.Contains(err.Error(), "invalid PLAYDEAD_STRICT") {
+		t.Error(err)
 	}
 }

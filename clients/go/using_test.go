@@ -37,7 +37,7 @@ func (r *fatalRecorder) Fatal(args ...any) {
 }
 
 func TestWaitForQuorumRunsTheCommandAgain(t *testing.T) {
-	replies := `read line; echo '{"ok":{"capabilities":["quorum"]}}'; read line && echo '{"error":"from the command"}'`
+	replies := `read line; echo '{"ok":{"version":"0.8.0"}}'; read line && echo '{"error":"from the command"}'`
 	session, recorder := playdead.Connect(t, "sh", "-c", replies), &fatalRecorder{TB: t}
 	defer func() {
 		if recover() != recorder || recorder.failure.Error() != "from the command" {

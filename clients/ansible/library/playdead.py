@@ -9,7 +9,7 @@ description:
   - Options match the command-line flags. See C(playdead help KIND) for details.
   - An empty list or string is an error. To leave an option unset, use C(default(omit)).
   - Check mode returns the rules without applying them, and C(--diff) shows them. With C(at), the kernel also validates them.
-requirements: [playdead on the managed host, root privileges (become)]
+requirements: [playdead 0.8.0 or later on the managed host, root privileges (become)]
 author: [The playdead authors]
 options:
   state:
@@ -118,6 +118,7 @@ healed:
 import json
 import os
 import pwd
+import re
 
 from ansible.module_utils.basic import AnsibleModule
 
@@ -148,9 +149,26 @@ OPTIONS = {
 LIFECYCLE_OPTIONS = ("for", "replace", "allow_lockout")
 # Not those of other network namespaces of the host.
 HERE = ["--netns", "/proc/self/ns/net"]
+MINIMUM_VERSION = "0.8.0"
 EXIT_USAGE = 2
 EXIT_UNTESTED = 3
 EXIT_NOT_PERMITTED = 4
+
+
+def version_numbers(text: str) -> "list[int]":
+    """Ignores a suffix such as "-rc1". Returns an empty list for text without a version."""
+    match = re.search(r"(\d+)\.(\d+)\.(\d+)", text)
+    return [int(number) for number in match.groups()] if match else []
+
+
+def check_version(module: AnsibleModule, program: str) -> None:
+    code, stdout, stderr = module.run_command([program, "--version"])
+    if code not in (0, EXIT_USAGE):
+        module.fail_json(msg=stderr.strip() or "playdead failed", rc=code)
+    if version_numbers(stdout) < version_numbers(MINIMUM_VERSION):
+        binary = stdout.strip() or "the playdead binary"
+        message = f"{binary} is too old for this Ansible module; install playdead {MINIMUM_VERSION} or later"
+        module.fail_json(msg=message)
 
 
 def become_hint(program: str) -> str:
@@ -237,6 +255,7 @@ def main():
             "run `playdead slow` in an async task, or with remote nodes from the controller"
         )
     program = module.get_bin_path("playdead", required=True)
+    check_version(module, program)
     strict = is_strict(module)
 
     def playdead(*words, environment=None, **result_if_untested):

@@ -11,18 +11,18 @@ import threading
 import warnings
 from collections.abc import Iterable, Sequence
 from functools import partial
-from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any, Literal, Union
 
 from ._errors import Error, MissingProgramError
 from ._exit import EXIT_UNTESTED, judge_at_exit
 from ._process import start
-from ._requests import Flapping, encode, needed_capabilities, nest_flapping
+from ._requests import Flapping, encode, nest_flapping
 from ._scope import Contact, Scope, check_scope, runs_in_own_namespace, scope_field, selects_target
 from ._strict import is_strict
-from ._targets import ContainerObject, Member, Target, group_members, member_target, split_container, target_of
+from ._targets import ContainerObject, Member, Target, member_target, split_container, target_of
 from ._values import Duration, Peers, duration_text, flatten, flatten_peers, has_port, peer_text
 from ._verdict import Verdict, aborting_error, check_ending, describe_problems, give_all, unless_success, unwind
+from ._version import check_version
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -162,7 +162,7 @@ class Session:
         self._stderr = tempfile.TemporaryFile("w+", errors="replace")
         self._command = command
         self._owner = os.getpid()
-        self._capabilities: list[str] | None = None
+        self._is_version_checked = False
         self._process = start(command, self._stderr)
         if self._is_strict:
             try:
@@ -252,7 +252,7 @@ class Session:
         """
         if dict(flapping).get("scope") is not None:
             raise Error("a partition separates whole nodes and takes no scope; use dead_host for one program")
-        members = [group_members(group) for group in groups]
+        members = [[member_target(member) for member in flatten(group)] for group in groups]
         fields: dict[str, Any] = dict(flapping, groups=members, one_way=one_way, name=name, replace=replace, for_=for_)
         fields.update(allow_lockout=allow_lockout, allow_host_network=allow_host_network)
         return self._commit("partition", fields, self.require_hits if require_hits is None else require_hits)
@@ -349,8 +349,15 @@ class Session:
         """
         self._check_owner()
         given = encode(fields)
-        for capability, feature in needed_capabilities(do, given).items():
-            self._require(capability, feature)
+        if not self._is_version_checked:
+            check_version(self._exchange("capabilities", {}))
+            self._is_version_checked = True
+        answer = self._exchange(do, given)
+        if "error" in answer:
+            raise Error(answer["error"])
+        return answer["ok"]
+
+    def _exchange(self, do: str, given: dict[str, Any]) -> dict[str, Any]:
         stdin, stdout = self._process.stdin, self._process.stdout
         assert stdin and stdout
         with self._lock:
@@ -361,7 +368,7 @@ class Session:
             except BrokenPipeError:
                 pass  # The session has ended, and so has its output.
             for line in stdout:
-                answer = json.loads(line)
+                answer: dict[str, Any] = json.loads(line)
                 # Ctrl-C may have interrupted an earlier request before its answer came.
                 # The error for a line that the session could not read has no id.
                 if answer.get("id") == self._last_id or ("error" in answer and "id" not in answer):
@@ -371,9 +378,7 @@ class Session:
                 self._stderr.seek(0)
                 code, stderr = self._process.wait(), self._stderr.read().strip()
                 raise Error(f"playdead session has ended with exit code {code}: {stderr or 'no error output'}")
-        if "error" in answer:
-            raise Error(answer["error"])
-        return answer["ok"]
+        return answer
 
     def _is_inherited(self) -> bool:
         return os.getpid() != self._owner
@@ -382,30 +387,14 @@ class Session:
         if self._is_inherited():
             raise Error(f"this session belongs to process {self._owner}; a forked child must start its own Session")
 
-    def _has_capability(self, capability: str) -> bool:
-        if self._capabilities is None:
-            try:
-                self._capabilities = self.request("capabilities")["capabilities"]
-            except Error:
-                if self._process.returncode is not None:
-                    raise
-                self._capabilities = []  # Release cef9f62 does not know the request.
-        return capability in self._capabilities
-
-    def _require(self, capability: str, feature: str) -> None:
-        if not self._has_capability(capability):
-            raise Error(f"the playdead binary is too old for {feature} in a session; upgrade it")
-
     def _commit(self, do: str, fields: dict[str, Any], require_hits: bool) -> Fault:
         """Injects a fault. The session keeps its outcome under the key, even after it is replaced."""
         require_hits = require_hits or self._is_strict
-        request = {**nest_flapping(fields), "key": f"python-{next(self._keys)}"}
+        request = {**nest_flapping(fields), "key": f"python-{next(self._keys)}", "require_hits": bool(require_hits)}
         # Repeating a fault with a lease restarts it. Otherwise, healing one fault must not end an identical one.
         may_restart = fields.get("for_") is not None and not any(fault._is_in_with for fault in self._faults)
         if not may_restart and not fields.get("replace"):
             request["separate"] = True
-        if not require_hits and self._has_capability("later"):
-            request["require_hits"] = False
         return Fault(self, self.request(do, **request), request, require_hits)
 
     def _inject(self, kind: str, peers: tuple[_Subject, ...], options: Options) -> Fault:
@@ -414,7 +403,7 @@ class Session:
         if "with_" in fields:
             if has_port(fields["with_"]):
                 raise Error("with_ takes addresses and prefixes, without a port")
-            fields["with_"] = [_to_prefix(address) for address in flatten(fields["with_"])]
+            fields["with_"] = [peer_text(address) for address in flatten(fields["with_"])]
             # The session reads an empty list as "no filter".
             if not fields["with_"]:
                 raise Error("with_ is empty; omit it to affect all traffic of the peers")
@@ -464,14 +453,6 @@ class Session:
         with self._stderr:
             self._stderr.seek(0)
             return self._stderr.read().strip()
-
-
-def _to_prefix(address: object) -> str:
-    """Converts every form that `ipaddress` knows, and leaves other text, such as a list, to playdead."""
-    try:
-        return str(ip_network(address, strict=False))
-    except ValueError:
-        return str(address)
 
 
 def _to_list(value: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Builds session requests and tells what they need. Fields have their Python names, such as `for_`."""
+"""Builds session requests. Fields have their Python names, such as `for_`."""
 
 from __future__ import annotations
 
@@ -46,22 +46,3 @@ def encode(fields: Mapping[str, Any]) -> dict[str, Any]:
     given = {name.rstrip("_").replace("_", "-"): value for name, value in fields.items() if value is not None}
     durations: dict[str, str] = {name: duration_text(given[name]) for name in ("for", "wait", "timeout") if name in given}
     return {**given, **durations, **target_of(given)}
-
-
-def needed_capabilities(do: str, fields: Mapping[str, Any]) -> dict[str, str]:
-    """Maps each capability that a request needs to its description."""
-    needed = {}
-    members = [member for group in fields.get("groups", ()) for member in group]
-    if target_of(fields).keys() - {"netns"} or any(isinstance(member, Mapping) for member in members):
-        needed["targets"] = "container, pod and pid targets"
-    if "flap" in fields:
-        needed["flap"] = "flapping"
-    if "scope" in fields:
-        needed["scope"] = "scoped faults"
-    if do == "quorum":
-        needed["quorum"] = "waiting for a quorum"
-    if do == "strict":
-        needed["strict"] = "PLAYDEAD_STRICT"
-    if "key" in fields or do == "outcome":
-        needed["outcomes"] = "fault outcomes"
-    return needed

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Protocol, TypedDict, Union
 
 from ._errors import Error
-from ._values import flatten, has_port
+from ._values import has_port
 
 __tracebackhide__ = True
 
@@ -91,11 +91,6 @@ def member_target(member: object) -> dict[str, Any]:
         'a member must be a namespace name, a container object, or a dict such as {"container": "db"} with one of '
         f"netns, container, pod and pid; got {member!r}"
     )
-
-
-def group_members(group: object) -> list[str | dict[str, Any]]:
-    """Namespace names stay strings, which every release accepts."""
-    return [target.get("netns", target) for target in map(member_target, flatten(group))]
 
 
 def split_container(peers: list[Any], target: dict[str, Any]) -> tuple[list[Any], dict[str, Any]]:

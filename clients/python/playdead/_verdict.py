@@ -62,8 +62,7 @@ class Verdict:
         self._has_ended = True
 
         run = run_in_test()
-        later = self._require_hits and self._session._has_capability("later")
-        self._healed = self._request(heal=True, later=later)
+        self._healed = self._request(heal=True, later=self._require_hits)
         if not self._must_defer(self._healed, error):
             self.give(error)
             return
@@ -120,9 +119,7 @@ class Verdict:
         return is_skip(error) or (self._run is not None and self._run.has_only_skipped_since(self._first_test))
 
     def _request(self, heal: bool, later: bool = False) -> Outcome:
-        outcome: Outcome = self._session.request(
-            "outcome", key=self._key, heal=heal, require_hits=self._require_hits, later=later or None
-        )
+        outcome: Outcome = self._session.request("outcome", key=self._key, heal=heal, later=later)
         return outcome
 
 

@@ -1,12 +1,12 @@
 """A session whose faults are pending when they are healed with `later`. It appends each request to the file `events`.
 
-Usage: scripted_session.py FINAL_VERDICT CAPABILITY...
+Usage: scripted_session.py FINAL_VERDICT
 """
 
 import json
 import sys
 
-final_verdict, *capabilities = sys.argv[1:]
+final_verdict = sys.argv[1]
 pending_keys = set()
 
 
@@ -18,7 +18,7 @@ def outcome(verdict):
 
 def reply(request):
     if request["do"] == "capabilities":
-        return {"capabilities": capabilities}
+        return {"version": "0.8.0"}
 
     flags = [f"{name}={request[name]}" for name in ("heal", "later", "require-hits") if name in request]
     with open("events", "a") as events:

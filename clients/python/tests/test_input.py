@@ -13,7 +13,6 @@ from playdead import Error, Session
         "10.99.0.1, 10.1.0.0/16",
         ["10.99.0.1", ip_network("10.1.0.0/16")],
         ["10.99.0.1", "10.1.0.9/255.255.0.0"],
-        [0x0A630001, "10.1.0.9/0.0.255.255"],
     ],
 )
 def test_playdead_parses_peers_and_filters(playdead, link, with_):
@@ -117,6 +116,7 @@ def test_a_filter_may_be_one_address_or_network(playdead, link, with_):
         ([PEER, 80], {}, "got int"),
         ((PEER, 0), {}, "invalid port"),
         (PEER, {"with_": ("10.99.0.1", 22)}, "without a port"),
+        (PEER, {"with_": [22]}, "got int"),
         (PEER, {"container": 5}, "container must be a name"),
         (PEER, {"up": 1}, "needs both up and down"),
         (PEER, {"cycles": 3}, "needs both up and down"),

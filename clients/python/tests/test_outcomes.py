@@ -109,7 +109,7 @@ for line in sys.stdin:
 
 
 def test_a_lost_fault_is_an_error_even_if_hits_are_optional():
-    reply = {"capabilities": ["outcomes"], "name": "db", "notes": [], "verdict": "lost", "fails": True}
+    reply = {"version": "0.8.0", "name": "db", "notes": [], "verdict": "lost", "fails": True}
     reply.update(packets=[1, 1], problems=["db ended early: stalled"], early_ends=[{"cause": "lapsed"}])
     with Session([sys.executable, "-c", FIXED_SESSION, json.dumps(reply)]) as session:
         fault = session.dead_host(PEER)

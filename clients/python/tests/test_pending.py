@@ -8,9 +8,8 @@ import pytest
 
 SCRIPT = str(Path(__file__).with_name("scripted_session.py"))
 
-INJECT = "inject"
-ASK = "outcome heal=True later=True require-hits=True"
-ASK_ONCE = "outcome heal=True require-hits=True"
+INJECT = "inject require-hits=True"
+ASK = "outcome heal=True later=True"
 
 PRELUDE = """
 import asyncio, sys
@@ -71,16 +70,16 @@ def use(playdead):
 }
 
 
-def prelude(verdict, capabilities=("outcomes", "later")):
-    return PRELUDE.format(arguments=[SCRIPT, verdict, *capabilities])
+def prelude(verdict):
+    return PRELUDE.format(arguments=[SCRIPT, verdict])
 
 
 def events(pytester):
     return (pytester.path / "events").read_text().splitlines()
 
 
-def run_test(pytester, verdict, code, **options):
-    pytester.makepyfile(prelude(verdict, **options) + FIXTURES + code)
+def run_test(pytester, verdict, code):
+    pytester.makepyfile(prelude(verdict) + FIXTURES + code)
     return pytester.runpytest_subprocess()
 
 
@@ -124,7 +123,7 @@ def test_a_test_that_ends_early_releases_the_key_and_fails_at_most_once(pytester
 def test_reading_the_hits_does_not_decide_a_pending_verdict(pytester):
     test = "def test(playdead):\n    with playdead.dead_process('db:1') as fault: pass\n    assert fault.hits"
     run_test(pytester, "untested", test).assert_outcomes(failed=1)
-    assert events(pytester) == [INJECT, ASK, "outcome heal=False require-hits=True", ASK]
+    assert events(pytester) == [INJECT, ASK, "outcome heal=False later=False", ASK]
 
 
 @pytest.mark.parametrize("ending", ENDINGS)
@@ -140,12 +139,7 @@ def test_a_session_without_a_with_block_asks_again_at_the_exit(pytester):
     assert events(pytester) == [INJECT, ASK, "healed", ASK, "collected"]
 
 
-@pytest.mark.parametrize(
-    "capabilities, ask, optional_inject",
-    [(["outcomes"], [ASK_ONCE], INJECT), (["outcomes", "later"], [ASK, ASK], "inject require-hits=False")],
-)
-def test_only_a_binary_that_knows_the_fields_gets_them(pytester, capabilities, ask, optional_inject):
-    tests = "def test_required(playdead): playdead.dead_process('db:1')\n"
-    tests += "def test_optional(playdead): playdead.dead_process('db:1', require_hits=False)"
-    run_test(pytester, "tested", tests, capabilities=capabilities).assert_outcomes(passed=2)
-    assert events(pytester) == [INJECT, *ask, optional_inject, "outcome heal=True require-hits=False"]
+def test_a_fault_that_needs_no_hits_is_never_pending(pytester):
+    test = "def test(playdead): playdead.dead_process('db:1', require_hits=False)"
+    run_test(pytester, "tested", test).assert_outcomes(passed=1)
+    assert events(pytester) == ["inject require-hits=False", "outcome heal=True later=False"]

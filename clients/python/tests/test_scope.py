@@ -180,13 +180,6 @@ def test_the_session_looks_up_a_unit(playdead):
         playdead.dead_host(SERVER, scope="unit:no-such-unit.service")
 
 
-def test_a_binary_without_scopes_is_too_old():
-    reply = '{"id":1,"ok":{"capabilities":["outcomes"]}}'
-    session = Session(["sh", "-c", 'read -r request; echo "$0"', reply], scope="process")
-    with session, pytest.raises(Error, match="too old for scoped faults"):
-        session.dead_host(SERVER)
-
-
 def test_a_forked_child_scopes_itself():
     subprocess.run([sys.executable, "-c", FORK], check=True)
 

@@ -3,7 +3,6 @@
 import subprocess
 import sys
 from contextlib import nullcontext, suppress
-from pathlib import Path
 
 import pytest
 from conftest import PEER
@@ -122,11 +121,10 @@ def test_a_probe_of_a_closed_port(monkeypatch, link, value):
         session.probe((PEER, 81), netns=link.client, only=["connect"])
 
 
-@pytest.mark.parametrize(("value", "message"), [("1", "too old for PLAYDEAD_STRICT"), ("2", "invalid PLAYDEAD_STRICT")])
-def test_an_old_session_or_a_bad_value_is_an_error(monkeypatch, value, message):
-    monkeypatch.setenv("PLAYDEAD_STRICT", value)
-    with pytest.raises(Error, match=message):
-        Session([sys.executable, Path(__file__).with_name("scripted_session.py"), "tested", "outcomes", "later"])
+def test_a_bad_value_is_an_error(monkeypatch):
+    monkeypatch.setenv("PLAYDEAD_STRICT", "2")
+    with pytest.raises(Error, match="invalid PLAYDEAD_STRICT"):
+        Session(COMMAND)
 
 
 @pytest.mark.parametrize(("last_line", "code"), [("pass", 3), ("raise OSError", 1)])

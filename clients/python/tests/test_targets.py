@@ -7,7 +7,7 @@ import sys
 
 import pytest
 from conftest import PEER, inside
-from playdead import Error, Session
+from playdead import Error
 from waiting import eventually
 
 
@@ -80,25 +80,3 @@ def test_an_invalid_member_is_an_error(playdead, link, member):
         playdead.partition([[link.client], [member]])
     with pytest.raises(Error, match="a member must be"):
         playdead.wait_for_quorum(member)
-
-
-OLD_SESSION = """
-import json, sys
-for line in sys.stdin:
-    print(json.dumps({"id": json.loads(line)["id"], **json.loads(sys.argv[1])}), flush=True)
-"""
-
-
-@pytest.mark.parametrize("reply", ['{"error": "invalid request", "code": 2}', '{"ok": {"capabilities": ["slow"]}}'])
-def test_an_old_binary_is_reported(reply):
-    with Session([sys.executable, "-c", OLD_SESSION, reply]) as session:
-        with pytest.raises(Error, match="too old for container, pod and pid targets"):
-            session.dead_host(container="db")
-        with pytest.raises(Error, match="too old for container, pod and pid targets"):
-            session.partition([{"pod": "default/a"}, "b"])
-        with pytest.raises(Error, match="too old for flapping"):
-            session.dead_host(PEER, up=1, down=1)
-        with pytest.raises(Error, match="too old for fault outcomes"):
-            session.dead_host(PEER)
-        with pytest.raises(Error, match="too old for waiting for a quorum"):
-            session.wait_for_quorum("a")

@@ -5,10 +5,11 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 
 use anyhow::{Error, Result};
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 /// Invalid usage: exit code 2.
-#[derive(Debug)]
+#[derive(Debug, Display)]
 pub struct Usage(pub String);
 
 /// Privileges or kernel support are missing: exit code 4. The text says which, and how to fix it.
@@ -88,7 +89,8 @@ impl From<&Error> for Missing {
 }
 
 /// A container, pod, process or named namespace is known not to be running: exit code 1.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Display)]
+#[display("{text}")]
 pub struct NotRunning {
     /// The message for the user.
     pub text: String,
@@ -99,18 +101,6 @@ pub struct NotRunning {
 impl NotRunning {
     pub(crate) fn not_found(text: String) -> Self {
         Self { text, exists: false }
-    }
-}
-
-impl fmt::Display for NotRunning {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl fmt::Display for Usage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 
@@ -126,14 +116,8 @@ impl std::error::Error for Missing {}
 impl std::error::Error for NotRunning {}
 
 /// The fault was inactive for a while, although its holder is still running.
-#[derive(Debug)]
+#[derive(Debug, Display)]
 pub(crate) struct LeaseLapsed(pub(crate) String);
-
-impl fmt::Display for LeaseLapsed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
 
 impl std::error::Error for LeaseLapsed {}
 
@@ -192,14 +176,9 @@ pub fn last_line(output: &str) -> &str {
 }
 
 /// Another fault has this derived name.
-#[derive(Debug)]
+#[derive(Debug, Display)]
+#[display("another fault has taken the name {_0}; try again or use --name")]
 pub(crate) struct NameTaken(pub(crate) String);
-
-impl fmt::Display for NameTaken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "another fault has taken the name {}; try again or use --name", self.0)
-    }
-}
 
 impl std::error::Error for NameTaken {}
 
@@ -212,7 +191,7 @@ pub(crate) struct ErrorReport {
     /// Set for [`NameTaken`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     taken_name: Option<String>,
-    /// Set if the error [`needs_sudo`]. Session replies and protocol 5 lack this field: see [`Self::flatten`].
+    /// Set if the error [`needs_sudo`]. Public replies lack this field: see [`Self::flatten`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     with_remedy: Option<Missing>,
 }
@@ -271,17 +250,8 @@ pub(crate) mod as_reports {
 /// Names the first character that looks like a space or like nothing, as in text that was pasted from a web page.
 #[cfg(feature = "quorum")]
 pub(crate) fn invisible_character(text: &str) -> Option<String> {
-    text.chars().find_map(|character| {
-        let (name, remedy) = match character {
-            '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", "replace it with a normal space"),
-            '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => ("an invisible character", "delete it"),
-            _ if character.is_whitespace() && !character.is_ascii() => {
-                ("a non-ASCII space", "replace it with a normal space")
-            }
-            _ => return None,
-        };
-        Some(format!("the line contains {name} (U+{:04X}); {remedy}", u32::from(character)))
-    })
+    let hidden = text.chars().find(|character| !character.is_ascii() && character.escape_debug().len() > 1)?;
+    Some(format!("the line contains the invisible character {}; retype it", hidden.escape_debug()))
 }
 
 #[cfg(test)]
@@ -339,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flattened_report_has_only_the_released_fields() {
+    fn a_flattened_report_has_only_the_public_fields() {
         let mut report = ErrorReport::from(&denied("a"));
         report.flatten();
         assert_eq!(json!(report), json!({"error": "in a: denied; use sudo", "code": 4}));

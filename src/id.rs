@@ -1,14 +1,14 @@
 //! The kernel's identifiers. Each has its own type, so that a map from one to another shows its meaning.
 
-use std::fmt;
-use std::num::ParseIntError;
 use std::process::Child;
-use std::str::FromStr;
 
+use derive_more::{Display, FromStr};
 use serde::{Deserialize, Serialize};
 
 /// The ID of a process, a process group or a session.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display, FromStr,
+)]
 pub struct ProcessId(pub u32);
 
 impl ProcessId {
@@ -37,20 +37,6 @@ impl From<ProcessId> for nix::unistd::Pid {
 impl From<nix::unistd::Pid> for ProcessId {
     fn from(pid: nix::unistd::Pid) -> Self {
         Self(pid.as_raw().cast_unsigned())
-    }
-}
-
-impl FromStr for ProcessId {
-    type Err = ParseIntError;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        text.parse().map(Self)
-    }
-}
-
-impl fmt::Display for ProcessId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

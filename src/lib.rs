@@ -65,10 +65,10 @@ mod session_server;
 
 pub use crate::fault::symptoms::observation::{Observation, Outcome, Probe};
 pub use api::{
-    Counters, Error, ErrorKind, Fault, FaultOutcome, Flap, InjectedFault, Itself, Kind, Netns, OpenConnections,
-    Partition, Result, Scope, SlowLink, Traffic,
+    Counters, Error, ErrorKind, Fault, FaultOutcome, Flap, InjectedFault, Itself, Netns, Partition, Result, Scope,
+    SlowLink, Traffic,
 };
-pub use fault::{Code, Connections, Direction, Loss, LossScope, Proto};
+pub use fault::{Code, Connections, Direction, Kind, Loss, LossScope, OpenConnections, Percent, Proto, Shape};
 pub use ipnet::IpNet;
 #[cfg(feature = "quorum")]
 pub use quorum::{Quorum, QuorumStatus};

@@ -65,7 +65,7 @@ fn time_to_last_eof(server: &NetNs, count: usize, death: Death) -> Result<f64> {
     ensure!(killer.wait()?.success(), "kill or playdead failed");
     victim.kill()?;
     victim.wait()?;
-    process::line(playdead(), "--netns /proc/self/ns/net heal")?;
+    process::line(playdead(), "heal --netns /proc/self/ns/net")?;
     Ok(ms)
 }
 

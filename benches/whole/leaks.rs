@@ -13,7 +13,6 @@ use crate::Extent;
 use crate::connections::{SERVER, start_server};
 use crate::contest::{Contest, Turn};
 use crate::places::Places;
-use crate::process::playdead;
 use crate::report::Row;
 use crate::session::{Session, cpu_ms_of_children};
 
@@ -44,7 +43,7 @@ fn compare(ns: &NetNs, place: &str, extent: Extent) -> Result<[Row; 2]> {
 
 fn cpu_ms_per_cycle(ns: &NetNs, proto: &str) -> Result<f64> {
     let before = cpu_ms_of_children()?;
-    let mut session = Session::start(ns, playdead())?;
+    let mut session = Session::start(ns)?;
     // Another fault keeps the server in its cgroup, because the time for moving it varies more than the check takes.
     session.request(&json!({ "do": "inject", "kind": "hush", "peers": [SERVER], "name": "other" }))?;
 

@@ -1,7 +1,7 @@
 //! playdead beside what a user would type, whole processes, side by side in one run: `scripts/bench` runs it.
 //!
 //! The contestants of a row take turns, and the ratio of a row is the median of the ratios of its rounds: what disturbs
-//! the machine for longer than a round disturbs both. Each part then runs again with the previous release.
+//! the machine for longer than a round disturbs both.
 
 mod connections;
 mod contest;
@@ -52,15 +52,7 @@ impl Extent {
     }
 }
 
-/// The path of the previous release's binary, which `scripts/bench` builds.
-const PREVIOUS_RELEASE: &str = "PLAYDEAD_BENCH_PREVIOUS";
-/// This part calls the library, so it cannot run another release.
-const IN_PROCESS: &str = "inside";
-/// 0.5.0 refuses `--etcd` with `--jobs`.
-const ETCD_JOBS: &str = "etcd";
-/// 0.6.0 has no `--leads`.
-const LEADS: &str = "leads";
-/// This part needs Docker, so it runs only by name. 0.6.0 cannot drill an image.
+/// This part needs Docker, so it runs only by name.
 const IMAGE: &str = "image";
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
@@ -70,7 +62,7 @@ const PARTS: [(&str, Part); 18] = [
     ("one fault", one::rows),
     ("session", session::rows),
     ("leaks", leaks::rows),
-    (IN_PROCESS, inside::rows),
+    ("inside", inside::rows),
     ("peers", peers::rows),
     ("namespaces", many::rows),
     ("edges", edges::rows),
@@ -81,8 +73,8 @@ const PARTS: [(&str, Part); 18] = [
     ("growth", growth::rows),
     ("start", start::rows),
     ("drill", drill::rows),
-    (ETCD_JOBS, etcd_jobs::rows),
-    (LEADS, etcd_leads::rows),
+    ("etcd", etcd_jobs::rows),
+    ("leads", etcd_leads::rows),
     (IMAGE, etcd_image::rows),
 ];
 
@@ -94,29 +86,17 @@ fn main() -> Result<()> {
     let words: Vec<_> = std::env::args().skip(1).filter(|word| word != "--bench").collect();
     let extent = if words.iter().any(|word| word == "--quick") { Extent::Quick } else { Extent::Full };
     let named: Vec<_> = words.iter().filter(|word| !word.starts_with("--")).collect();
-    let previous = std::env::var(PREVIOUS_RELEASE);
-    let previous = &*previous.with_context(|| format!("{PREVIOUS_RELEASE} is not set; use scripts/bench"))?.leak();
-    let (version, _) = process::output(previous, &["--version".into()])?;
-    let version = version.split_whitespace().nth(1).context("the previous release has printed no version")?;
 
     let mut rows = Vec::new();
     for (name, part) in PARTS {
         if (named.is_empty() && name != IMAGE) || named.iter().any(|word| name.contains(word.as_str())) {
             eprintln!("bench: {name}");
-            let mut measured = part(extent).with_context(|| format!("in the part {name:?}"))?;
-            if ![IN_PROCESS, ETCD_JOBS, LEADS, IMAGE].contains(&name) {
-                let earlier = process::with_playdead(previous, || part(extent));
-                report::add_previous(
-                    &mut measured,
-                    &earlier.with_context(|| format!("in the part {name:?} of {version}"))?,
-                );
-            }
-            rows.extend(measured);
+            rows.extend(part(extent).with_context(|| format!("in the part {name:?}"))?);
         }
     }
-    print!("{}", report::text(&rows, version));
+    print!("{}", report::text(&rows));
     if let Some(file) = std::env::var_os("PLAYDEAD_BENCH_TABLE").map(PathBuf::from) {
-        let text = format!("{}\n{}", summary::markdown(&rows, version)?, report::markdown(&rows, version));
+        let text = format!("{}\n{}", summary::markdown(&rows)?, report::markdown(&rows));
         std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
     }
     Ok(())

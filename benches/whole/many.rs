@@ -40,17 +40,12 @@ impl Nodes {
     }
 
     fn words(&self, verb: &str) -> Vec<String> {
-        let mut all = words(&format!("--json --nodes {}", self.file));
-        match verb {
-            "partition" => {
-                let half = self.count / 2;
-                all.extend(["partition", "--name", "bench"].map(str::to_owned));
-                all.extend([Self::group(0..half), Self::group(half..self.count)]);
-            }
-            verb => {
-                all.extend((0..self.count).flat_map(|number| ["--node".to_owned(), format!("n{number}")]));
-                all.push(verb.to_owned());
-            }
+        let mut all = words(&format!("{verb} --json --nodes {}", self.file));
+        if verb == "partition" {
+            let half = self.count / 2;
+            all.extend(["--name".into(), "bench".into(), Self::group(0..half), Self::group(half..self.count)]);
+        } else {
+            all.extend((0..self.count).flat_map(|number| ["--node".to_owned(), format!("n{number}")]));
         }
         all
     }

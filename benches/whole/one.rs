@@ -43,7 +43,7 @@ fn contestants(file: &str, same: &Same) -> [Contestant; CONTESTANTS] {
     let playdead = Contestant {
         name: "playdead",
         apply: one(playdead(), "dead-host 10.99.0.2"),
-        heal: one(playdead(), "--netns /proc/self/ns/net heal"),
+        heal: one(playdead(), "heal --netns /proc/self/ns/net"),
     };
     let nft = Contestant {
         name: "nft -f, nft delete table",

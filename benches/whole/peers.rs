@@ -115,10 +115,10 @@ fn compare(form: Form, count: u32, rounds: usize) -> Result<Vec<Row>> {
     let same = Same::as_by(&here, "peers", &apply)?;
     let mut turns: Vec<Turn> = vec![
         Box::new(|| {
-            let heal = words("--netns /proc/self/ns/net heal");
+            let heal = words("heal --netns /proc/self/ns/net");
             turn(
                 &here,
-                [(playdead(), &apply), (playdead(), &words("--netns /proc/self/ns/net status")), (playdead(), &heal)],
+                [(playdead(), &apply), (playdead(), &words("status --netns /proc/self/ns/net")), (playdead(), &heal)],
             )
         }),
         Box::new(|| {
@@ -181,7 +181,7 @@ fn check(ns: &NetNs, apply: &[String], form: Form, count: u32) -> Result<()> {
         let sets =
             document["nftables"].as_array().into_iter().flatten().filter_map(|one| one["set"]["elem"].as_array());
         let most = sets.map(Vec::len).max().unwrap_or_default();
-        process::line(playdead(), "--netns /proc/self/ns/net heal")?;
+        process::line(playdead(), "heal --netns /proc/self/ns/net")?;
         ensure!(most == wanted as usize, "the kernel has {most} elements of {wanted}");
         Ok(())
     })?

@@ -2,29 +2,16 @@
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 
-pub(crate) const THIS_BUILD: &str = env!("CARGO_BIN_EXE_playdead");
-
 /// The exit code for a fault without hits.
 pub(crate) const UNTESTED: i32 = 3;
 
-static UNDER_TEST: Mutex<&str> = Mutex::new(THIS_BUILD);
-
 /// The path of the program under test.
 pub(crate) fn playdead() -> &'static str {
-    *UNDER_TEST.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Runs `measure` with another build as the program under test.
-pub(crate) fn with_playdead<T>(path: &'static str, measure: impl FnOnce() -> T) -> T {
-    *UNDER_TEST.lock().unwrap_or_else(PoisonError::into_inner) = path;
-    let result = measure();
-    *UNDER_TEST.lock().unwrap_or_else(PoisonError::into_inner) = THIS_BUILD;
-    result
+    env!("CARGO_BIN_EXE_playdead")
 }
 
 /// The program is only to run another one and to tell how much memory that had.

@@ -99,8 +99,8 @@ fn partition_spread(places: &Places, selector: impl Fn(&str) -> String) -> Resul
         &format!("nodes.a.{}\nnodes.b.{}\n", selector(places.name(0)), selector(places.name(1))),
     )?;
     let (report, _) =
-        process::output(playdead(), &process::words(&format!("--json --nodes {nodes} partition a b --for 1m")))?;
-    process::line(playdead(), &format!("--nodes {nodes} heal"))?;
+        process::output(playdead(), &process::words(&format!("partition --json --nodes {nodes} a b --for 1m")))?;
+    process::line(playdead(), &format!("heal --nodes {nodes}"))?;
     std::fs::remove_file(nodes)?;
     serde_json::from_str::<serde_json::Value>(&report)?["spread_ms"].as_f64().context("no spread_ms")
 }

@@ -17,23 +17,6 @@ pub(crate) struct Row {
     pub(crate) unit: &'static str,
     /// The ratio that is aimed at, or without another the figure.
     pub(crate) goal: Option<f64>,
-    pub(crate) previous: Option<Previous>,
-}
-
-/// The medians of the previous release in the same comparison.
-#[derive(Clone, Copy)]
-pub(crate) struct Previous {
-    pub(crate) figure: f64,
-    /// Over the baseline of its own rounds.
-    pub(crate) ratio: Option<f64>,
-}
-
-/// `earlier` are the same rows, measured with the previous release.
-pub(crate) fn add_previous(rows: &mut [Row], earlier: &[Row]) {
-    for (row, earlier) in rows.iter_mut().zip(earlier) {
-        let ratio = earlier.beside.as_ref().map(|(_, _, ratio)| ratio.median);
-        row.previous = Some(Previous { figure: earlier.ours.median, ratio });
-    }
 }
 
 impl Row {
@@ -43,19 +26,12 @@ impl Row {
         let theirs = contest.spread(other, figure);
         let ratio = contest.ratio(who, other, figure);
         let ours = contest.spread(who, figure);
-        Self {
-            what: what.into(),
-            ours,
-            beside: Some((name.into(), theirs, ratio)),
-            unit: "ms",
-            goal: None,
-            previous: None,
-        }
+        Self { what: what.into(), ours, beside: Some((name.into(), theirs, ratio)), unit: "ms", goal: None }
     }
 
     /// A figure beside which there is nothing.
     pub(crate) fn alone(what: &str, ours: Spread, unit: &'static str) -> Self {
-        Self { what: what.into(), ours, beside: None, unit, goal: None, previous: None }
+        Self { what: what.into(), ours, beside: None, unit, goal: None }
     }
 
     pub(crate) fn unit(self, unit: &'static str) -> Self {
@@ -66,7 +42,7 @@ impl Row {
         Self { goal: Some(goal), ..self }
     }
 
-    fn cells(&self) -> [String; 8] {
+    fn cells(&self) -> [String; 6] {
         let unit = self.unit;
         let (name, theirs, ratio) = match &self.beside {
             None => (String::new(), String::new(), String::new()),
@@ -82,18 +58,7 @@ impl Row {
             (Some(goal), None) => format!("{goal} {unit}"),
         };
         let ours = format!("{} {unit}", number(self.ours.median));
-        let previous = self.previous.map(|previous| format!("{} {unit}", number(previous.figure)));
-        let previous_ratio = self.previous.and_then(|previous| previous.ratio).map(|ratio| format!("{ratio:.2}"));
-        [
-            self.what.clone(),
-            ours,
-            name,
-            theirs,
-            ratio,
-            goal,
-            previous.unwrap_or_default(),
-            previous_ratio.unwrap_or_default(),
-        ]
+        [self.what.clone(), ours, name, theirs, ratio, goal]
     }
 }
 
@@ -108,11 +73,11 @@ pub(crate) fn number(value: f64) -> String {
     }
 }
 
-pub(crate) fn text(rows: &[Row], previous: &str) -> String {
+pub(crate) fn text(rows: &[Row]) -> String {
     let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header([&HEAD[..], &[previous, "ITS RATIO"]].concat());
+    table.load_style(presets::NOTHING).set_header(HEAD);
     table.add_rows(rows.iter().map(Row::cells));
-    for right in [1, 3, 4, 5, 6, 7] {
+    for right in [1, 3, 4, 5] {
         if let Some(column) = table.column_mut(right) {
             column.set_cell_alignment(CellAlignment::Right);
         }
@@ -120,11 +85,9 @@ pub(crate) fn text(rows: &[Row], previous: &str) -> String {
     format!("{table}\n")
 }
 
-pub(crate) fn markdown(rows: &[Row], previous: &str) -> String {
-    let mut text = format!(
-        "| task | playdead | baseline | baseline result | ratio (quartiles) | goal | {previous} | its ratio |\n"
-    );
-    text.push_str("| --- | ---: | --- | ---: | ---: | ---: | ---: | ---: |\n");
+pub(crate) fn markdown(rows: &[Row]) -> String {
+    let mut text = "| task | playdead | baseline | baseline result | ratio (quartiles) | goal |\n".to_owned();
+    text.push_str("| --- | ---: | --- | ---: | ---: | ---: |\n");
     for row in rows {
         let _ = writeln!(text, "| {} |", row.cells().join(" | "));
     }

@@ -1,16 +1,12 @@
-//! Faults in one `playdead session`: many at once, and one after another beside release 0.3.0.
+//! Faults in one `playdead session`: many at once, and one after another beside nft with plain drop rules.
 //!
-//! The baseline does not record which programs caused the hits. An injection can wait for pending ACKs, but this
-//! benchmark has none.
-//!
-//! In a `dead-host` cycle, the rules that record hits make the nftables transaction about twice as large as the
-//! baseline's. The cycle also lists the TCP sockets three times, or twice with `require-hits: false`, as evidence for
-//! hits and leaks. Each listing walks a kernel hash table that all namespaces share, so its cost depends on the size of
-//! that table even if the namespace has no sockets. The kernel's work for the transactions and the three listings takes
-//! about as long as the baseline's whole cycle.
+//! nft records no evidence. playdead's rules record hits, and a cycle lists the TCP sockets three times, or twice with
+//! `require-hits: false`. Each listing walks a kernel hash table that all namespaces share, so its cost depends on the
+//! size of that table even if the namespace has no sockets. An injection can wait for pending ACKs, but this benchmark
+//! has none.
 //!
 //! The session row for `dead-process` uses a local server that shares its cgroup. Each cycle scans `/proc` for the
-//! server's processes and moves them to their own cgroup and back. The baseline does not move servers. The kernel can
+//! server's processes and moves them to their own cgroup and back. The kernel can
 //! make a move wait for an RCU grace period. On a two-core VM, a program that only writes to `cgroup.procs` needs about
 //! 16 ms in total for a move and its return, if they are at least 20 ms apart.
 //!
@@ -31,16 +27,15 @@ use serde_json::{Value, json};
 use crate::Extent;
 use crate::connections::{SERVER, start_server};
 use crate::contest::{Contest, Turn};
+use crate::one::{BY_NFT, tempfile};
 use crate::places::Places;
-use crate::process::playdead;
+use crate::process::{self, playdead};
 use crate::report::Row;
+use crate::summary::NFT;
 
-/// The path of 0.3.0's binary, which `scripts/bench` builds.
-const BASELINE: &str = "PLAYDEAD_BENCH_BASELINE";
 const CYCLES: u32 = 30;
 
 pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
-    let baseline = std::env::var(BASELINE).with_context(|| format!("{BASELINE} is not set; use scripts/bench"))?;
     let places = &Places::pair("session")?;
     let client = &places.open(0)?;
     let mut turns = [250, 25].map(|count| -> Turn { Box::new(move || Ok(vec![cpu_ms_for_faults(places, count)?])) });
@@ -50,34 +45,50 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
         let inject = json!({ "do": "inject", "kind": kind, "peers": ["10.99.0.2"], "name": "cycle" });
         let mut optional = inject.clone();
         optional["require-hits"] = false.into();
-        let mut turns = [(playdead(), &inject), (playdead(), &optional), (baseline.as_str(), &inject)]
-            .map(|(program, inject)| -> Turn { Box::new(move || Ok(vec![ms_per_cycle(client, program, inject)?])) });
-        let contest = Contest::hold(extent.rounds(15), &mut turns)?;
+        let contest = beside_nft(extent, client, &[&inject, &optional])?;
 
         let title = format!("session, inject and heal {kind}");
-        rows.push(Row::of(&contest, &title, 0, 0, ("0.3.0", 2)).goal(1.25));
-        rows.push(Row::of(&contest, &format!("{title}, hits optional"), 0, 1, ("0.3.0", 2)).goal(1.0));
+        rows.push(Row::of(&contest, &title, 0, 1, (NFT, 0)).goal(0.5));
+        rows.push(Row::of(&contest, &format!("{title}, hits optional"), 0, 2, (NFT, 0)).goal(0.5));
     }
-    rows.push(moved_server_row(extent, &places.open(1)?, &baseline)?);
+    rows.push(moved_server_row(extent, &places.open(1)?)?);
     Ok(rows)
 }
 
+/// nft is the first contestant, followed by one for each request.
+fn beside_nft(extent: Extent, ns: &NetNs, requests: &[&Value]) -> Result<Contest> {
+    let file = tempfile("session", BY_NFT)?;
+    let mut turns: Vec<Turn> = vec![Box::new(|| Ok(vec![ns.run(|| ms_per_nft_cycle(&file))??]))];
+    for inject in requests {
+        turns.push(Box::new(|| Ok(vec![ms_per_cycle(ns, inject)?])));
+    }
+    let contest = Contest::hold(extent.rounds(15), &mut turns);
+    std::fs::remove_file(&file)?;
+    contest
+}
+
+fn ms_per_nft_cycle(file: &str) -> Result<f64> {
+    let mut ms = 0.0;
+    for _ in 0..CYCLES {
+        ms += process::line("nft", &format!("-f {file}"))?.ms + process::line("nft", "delete table inet cut")?.ms;
+    }
+    Ok(ms / f64::from(CYCLES))
+}
+
 /// The server shares the cgroup of this process, so each cycle moves it to its own and back.
-fn moved_server_row(extent: Extent, ns: &NetNs, baseline: &str) -> Result<Row> {
+fn moved_server_row(extent: Extent, ns: &NetNs) -> Result<Row> {
     let (mut server, _) = start_server(ns, 0)?;
     let inject = &json!({ "do": "inject", "kind": "dead-process", "peers": [SERVER], "name": "cycle" });
-    let mut turns = [playdead(), baseline]
-        .map(|program| -> Turn { Box::new(move || Ok(vec![ms_per_cycle(ns, program, inject)?])) });
-    let contest = check_move(ns, inject, &server).and_then(|()| Contest::hold(extent.rounds(15), &mut turns));
+    let contest = check_move(ns, inject, &server).and_then(|()| beside_nft(extent, ns, &[inject]));
     server.kill()?;
     server.wait()?;
 
     let title = "session, inject and heal dead-process on a server that must move";
-    Ok(Row::of(&contest?, title, 0, 0, ("0.3.0", 1)).goal(1.3))
+    Ok(Row::of(&contest?, title, 0, 1, (NFT, 0)))
 }
 
 fn check_move(ns: &NetNs, inject: &Value, server: &Child) -> Result<()> {
-    let mut session = Session::start(ns, playdead())?;
+    let mut session = Session::start(ns)?;
     session.request(inject)?;
     let cgroups = std::fs::read_to_string(format!("/proc/{}/cgroup", server.id()))?;
     session.end()?;
@@ -87,7 +98,7 @@ fn check_move(ns: &NetNs, inject: &Value, server: &Child) -> Result<()> {
 
 /// The user and system time of a session that injects `count` faults, and then heals them one by one.
 fn cpu_ms_for_faults(places: &Places, count: u8) -> Result<f64> {
-    let (before, mut session) = (cpu_ms_of_children()?, Session::start(&places.open(0)?, playdead())?);
+    let (before, mut session) = (cpu_ms_of_children()?, Session::start(&places.open(0)?)?);
     for number in 1..=count {
         session.inject("dead-host", &format!("10.100.0.{number}"), &format!("fault{number}"))?;
     }
@@ -97,8 +108,8 @@ fn cpu_ms_for_faults(places: &Places, count: u8) -> Result<f64> {
 }
 
 /// The mean, so that a wait counts even if it occurs only in some cycles.
-fn ms_per_cycle(ns: &NetNs, program: &str, inject: &Value) -> Result<f64> {
-    let mut session = Session::start(ns, program)?;
+fn ms_per_cycle(ns: &NetNs, inject: &Value) -> Result<f64> {
+    let mut session = Session::start(ns)?;
     session.request(&json!({ "do": "capabilities" }))?;
     let start = Instant::now();
     for _ in 0..CYCLES {
@@ -121,10 +132,10 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn start(ns: &NetNs, program: &str) -> Result<Self> {
-        let mut command = Command::new(program);
+    pub(crate) fn start(ns: &NetNs) -> Result<Self> {
+        let mut command = Command::new(playdead());
         command.arg("session").stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = ns.run(|| command.spawn())?.with_context(|| format!("cannot run {program}"))?;
+        let mut child = ns.run(|| command.spawn())?.context("cannot run playdead")?;
         let replies = BufReader::new(child.stdout.take().context("no pipe from the session")?);
         Ok(Self { child, replies })
     }

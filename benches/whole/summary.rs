@@ -15,15 +15,15 @@ const ROWS: [[&str; 4]; 26] = [
     ["Inject/heal, 1 peer", "nft", "one fault, applied and healed", NFT],
     ["Inject/heal, 1 peer", "iptables-legacy", "one fault, applied and healed", "iptables (legacy), four times"],
     ["Inject/heal, 50 times", "nft", "one fault, 50 cycles back to back", NFT],
-    ["Session inject/heal, `dead-host`", "0.3.0", "session, inject and heal dead-host", "0.3.0"],
-    ["The same, `require-hits: false`", "0.3.0", "session, inject and heal dead-host, hits optional", "0.3.0"],
+    ["Session inject/heal, `dead-host`", "nft", "session, inject and heal dead-host", NFT],
+    ["The same, `require-hits: false`", "nft", "session, inject and heal dead-host, hits optional", NFT],
     [
         "Session inject/heal, `dead-process`",
-        "0.3.0",
+        "nft",
         "session, inject and heal dead-process on a server that must move",
-        "0.3.0",
+        NFT,
     ],
-    ["Session inject/heal, `slow`", "0.3.0", "session, inject and heal slow:delay=10ms", "0.3.0"],
+    ["Session inject/heal, `slow`", "nft", "session, inject and heal slow:delay=10ms", NFT],
     ["Session CPU time, 250 faults", "25 faults", "session, CPU time for 250 faults", "25 faults"],
     ["Leak check, 100 sockets, on the client", "", "leak check, 100 sockets, on the client, added CPU time", ""],
     ["Leak check, 100 sockets, on the server", "", "leak check, 100 sockets, on the server, added CPU time", ""],
@@ -45,12 +45,11 @@ const ROWS: [[&str; 4]; 26] = [
     ["`drill --etcd --jobs 4`", "Without `--jobs`", "drill --etcd --jobs 4", "serial drill"],
     ["`drill --leads --jobs 6`", "Without `--jobs`", "drill --leads --jobs 6", "serial drill"],
 ];
-const NFT: &str = "nft -f, nft delete table";
+pub(crate) const NFT: &str = "nft -f, nft delete table";
 
 /// Fails if `rows` lacks one of the results.
-pub(crate) fn markdown(rows: &[Row], previous: &str) -> Result<String> {
-    let mut text =
-        format!("| Task | Compared with | playdead | Baseline | Ratio | In {previous} |\n|---|---|--:|--:|--:|--:|\n");
+pub(crate) fn markdown(rows: &[Row]) -> Result<String> {
+    let mut text = "| Task | Compared with | playdead | Baseline | Ratio |\n|---|---|--:|--:|--:|\n".to_owned();
     for [task, baseline, full_task, full_baseline] in ROWS {
         let is_wanted =
             |row: &&Row| row.what == full_task && row.beside.as_ref().map_or("", |(name, ..)| name) == full_baseline;
@@ -59,11 +58,7 @@ pub(crate) fn markdown(rows: &[Row], previous: &str) -> Result<String> {
         let comparison =
             row.beside.as_ref().map(|(_, theirs, ratio)| (figure(theirs.median), ratio_text(ratio.median)));
         let (theirs, ratio) = comparison.unwrap_or_default();
-        let before = match row.previous {
-            Some(before) => before.ratio.map_or_else(|| figure(before.figure), ratio_text),
-            None => String::new(),
-        };
-        writeln!(text, "| {task} | {baseline} | {} | {theirs} | {ratio} | {before} |", figure(row.ours.median))?;
+        writeln!(text, "| {task} | {baseline} | {} | {theirs} | {ratio} |", figure(row.ours.median))?;
     }
     Ok(text)
 }

@@ -101,8 +101,7 @@ def load(records: Path) -> Results:
     for fields in saved["counts"]:
         fields["program"] = Program(**fields["program"])
         results.counts.append(Count(**fields))
-    # The records of 0.4.0 have none.
-    for fields in saved.get("idles", []):
+    for fields in saved["idles"]:
         fields["program"] = Program(**fields["program"])
         results.idles.append(Idle(**fields))
     return results

@@ -123,9 +123,7 @@ def load_row(directory: Path) -> Row:
         return {}
     row = {}
     for name, cell in json.loads(path.read_text()).items():
-        # 0.5.0 saved one real run, or null.
-        real = [cell["real"]] if isinstance(cell["real"], dict) else cell["real"] or []
-        row[name] = Cell([Run(**run) for run in cell["runs"]], [Run(**run) for run in real])
+        row[name] = Cell([Run(**run) for run in cell["runs"]], [Run(**run) for run in cell["real"]])
     return row
 
 

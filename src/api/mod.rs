@@ -2,7 +2,6 @@
 
 mod flap;
 mod injected;
-mod kind;
 mod netns;
 mod partition;
 mod scope;
@@ -16,19 +15,20 @@ use ipnet::IpNet;
 
 pub use self::flap::Flap;
 pub use self::injected::{Counters, FaultOutcome, InjectedFault, Traffic};
-pub use self::kind::{Kind, OpenConnections};
 pub use self::netns::Netns;
 pub use self::partition::Partition;
 pub use self::scope::Scope;
 pub use self::slow::SlowLink;
 use crate::error::{Missing, Usage, is_of};
 use crate::fault::{
-    self, Code, Connections, Direction, FaultRequest, Lifetime, Loss, LossScope, Name, PeerSpec, Ports, Proto,
-    ResolvedRequest, parse_peers,
+    Code, Connections, Direction, FaultRequest, Kind, Lifetime, Loss, LossScope, Name, OpenConnections, PeerSpec,
+    Ports, Proto, ResolvedRequest, parse_peers,
 };
 use crate::inject::{self, NetnsTarget, Sockets};
 
 /// An error from this library. It displays as one line: what failed, where, and how to fix it.
+#[derive(derive_more::Display)]
+#[display("{_0:#}")]
 pub struct Error(anyhow::Error);
 
 /// The category of an [`Error`].
@@ -51,12 +51,6 @@ impl Error {
             () if is_of::<Missing>(&self.0) => ErrorKind::Missing,
             () => ErrorKind::Failed,
         }
-    }
-}
-
-impl Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:#}", self.0)
     }
 }
 
@@ -88,15 +82,9 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, derive_more::Display)]
+#[display("<itself>")] // No host can have this name.
 pub struct Itself;
-
-impl Display for Itself {
-    /// No host can have this name.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("<itself>")
-    }
-}
 
 fn parse_peer(peer: &impl Display) -> Result<Vec<PeerSpec>, String> {
     let text = peer.to_string();
@@ -180,15 +168,11 @@ impl Fault {
     /// even if it has a [`lease`](Self::lease). It needs `/dev/net/tun`.
     pub fn slow(peer: impl Display, link: SlowLink) -> Self {
         let shape = link.shape();
-        Self { error: shape.clone().err(), ..Self::of_kind(fault::Kind::Slow(shape.unwrap_or_default()), peer) }
+        Self { error: shape.clone().err(), ..Self::new(Kind::Slow(shape.unwrap_or_default()), peer) }
     }
 
     /// Creates a fault of any [`Kind`], for options that the other constructors do not expose.
     pub fn new(kind: Kind, peer: impl Display) -> Self {
-        Self::of_kind(kind.internal(), peer)
-    }
-
-    fn of_kind(kind: fault::Kind, peer: impl Display) -> Self {
         let request = FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind, Vec::new()) };
         Self {
             request,

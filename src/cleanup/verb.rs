@@ -2,12 +2,14 @@
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
 use crate::id::ProcessId;
 use crate::lab::{self, NodeStatus};
 
 /// An action on a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub(crate) enum Verb {
     Kill,
     Stop,
@@ -20,15 +22,7 @@ pub(crate) enum Verb {
 
 impl Verb {
     pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Kill => "kill",
-            Self::Stop => "stop",
-            Self::Start => "start",
-            Self::Pause => "pause",
-            Self::Resume => "resume",
-            Self::Unplug => "unplug",
-            Self::Plug => "plug",
-        }
+        self.into()
     }
 
     /// Returns the action that undoes this one.

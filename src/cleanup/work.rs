@@ -34,16 +34,13 @@ impl WorkDirectory {
     /// The directory that `runner` has given to a running command. A command can change its environment, so the
     /// directory must be in `$TMPDIR`, be named after the runner and belong to the command's user.
     pub(crate) fn of_command(runner: ProcessId, command: ProcessId) -> Option<PathBuf> {
-        let environment = process::read(command, "environ")?;
-        let environment = String::from_utf8_lossy(&environment);
-        let assignment = format!("{}=", Self::VARIABLE);
-        let value = environment.split('\0').find_map(|entry| entry.strip_prefix(&assignment))?;
+        let value = process::variable(command, Self::VARIABLE)?;
         let prefix = format!("{PREFIX}{runner}-");
         let name = value.rsplit('/').find(|name| name.starts_with(&prefix))?;
 
         let path = std::env::temp_dir().join(name);
         let metadata = path.symlink_metadata().ok()?;
-        let user: u32 = process::status_field(command, "Uid")?.split_whitespace().next()?.parse().ok()?;
+        let user = process::status(command)?.ruid;
         (metadata.is_dir() && metadata.uid() == user).then_some(path)
     }
 

@@ -4,7 +4,6 @@
 //! must remove every control sequence from user text. Colour is therefore added last, to the verdicts that fill a table
 //! cell or follow a colon.
 
-use std::env;
 use std::fmt::Write;
 
 use anstream::stream::RawStream;
@@ -36,10 +35,7 @@ const AFTER_VERDICT: [&str; 6] = ["\n", "  ", ":", ",", ";", " ["];
 
 /// Whether the stream is a terminal that shows colours, and `NO_COLOR` is not set.
 pub(super) fn is_wanted(stream: &impl RawStream) -> bool {
-    // Where `CI` is set, anstream colours even a terminal that says it has no colours.
-    let is_dumb = env::var_os("TERM").is_some_and(|term| term == "dumb");
-    let is_forced = env::var_os("CLICOLOR_FORCE").is_some_and(|value| !value.is_empty());
-    AutoStream::choice(stream) != ColorChoice::Never && (is_forced || !is_dumb)
+    AutoStream::choice(stream) != ColorChoice::Never
 }
 
 pub(super) fn paint(text: &str) -> String {

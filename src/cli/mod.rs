@@ -89,9 +89,6 @@ fn dispatch(Cli { json, verbose, strict: is_strict, mut verb }: Cli) -> Result<E
     if let Some(tls) = verb.tls() {
         tls.files().use_for_etcd_urls();
     }
-    if verb.has_ignored_targets() {
-        out::note("this subcommand ignores --netns, --pid, --container, --node and --nodes");
-    }
     let selection = Selection::of(&verb)?;
     match &verb {
         Verb::Partition(args) => inject::partition(selection, args, json),
@@ -101,10 +98,10 @@ fn dispatch(Cli { json, verbose, strict: is_strict, mut verb }: Cli) -> Result<E
         Verb::Probe(args) => probe::run(&selection, args, json),
         Verb::Quorum(args) => quorum::run(selection, args, json),
         Verb::Lab(args) => lab::run(args, json),
-        Verb::Explain { kind, .. } => explain::run(kind, json),
+        Verb::Explain { kind } => explain::run(kind, json),
         Verb::Doctor(_) => doctor::run(&selection, json),
         Verb::Generate { .. } if json => Err(Usage("generate has no JSON output; remove --json".into()).into()),
-        Verb::Generate { what, .. } => generate::run(what),
+        Verb::Generate { what } => generate::run(what),
         Verb::Run(args) => run::run(&selection, args, json),
         Verb::Storm(args) => run::storm(&selection, args, json),
         Verb::Drill(args) => drill::run(&selection, args, json),

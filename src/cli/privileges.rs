@@ -34,7 +34,7 @@ pub(super) fn for_rules(cluster: &Arc<Cluster>, is_remote: bool, credentials: Cr
         sudo::require_privileges("using nftables")?;
         return Ok(Executor::direct(Arc::clone(cluster)));
     }
-    Executor::through(RootSession::start(true)?, Arc::clone(cluster), credentials)
+    Executor::through(RootSession::start()?, Arc::clone(cluster), credentials)
 }
 
 pub(super) fn for_search(cluster: &Arc<Cluster>, search: &SearchSelector) -> Result<Executor> {
@@ -49,7 +49,7 @@ pub(super) fn for_entering(
 ) -> Result<Executor> {
     let is_remote = selectors.iter().any(|place| place.is_remote(cluster));
     if !is_remote && sudo::is_needed()? && selectors.iter().any(|place| is_other_namespace(cluster, place)) {
-        return Executor::through(RootSession::start(true)?, Arc::clone(cluster), credentials);
+        return Executor::through(RootSession::start()?, Arc::clone(cluster), credentials);
     }
     Ok(Executor::direct(Arc::clone(cluster)))
 }
@@ -69,8 +69,8 @@ pub(super) fn if_available(
     credentials: Credentials,
 ) -> Result<Executor> {
     let may_use_sudo = !selectors.iter().any(|place| place.is_remote(cluster)) && sudo::is_needed()?;
-    match may_use_sudo.then(|| RootSession::start(false)) {
-        Some(Ok(root)) => Executor::through(root, Arc::clone(cluster), credentials),
+    match may_use_sudo.then(sudo::session) {
+        Some(Ok(sudo)) => Executor::through(RootSession::spawn(sudo, false, || {})?, Arc::clone(cluster), credentials),
         _ => Ok(Executor::direct(Arc::clone(cluster))),
     }
 }

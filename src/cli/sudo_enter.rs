@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::sudo_socket::{self, Sent};
 use crate::error::Missing;
 use crate::id::ProcessId;
-use crate::linux::process::status_field;
+use crate::linux::process::status;
 use crate::ops::Inside;
 use crate::session::sudo;
 
@@ -54,7 +54,7 @@ pub(super) fn spawn(
         program: program.clone(),
         arguments: arguments.to_vec(),
         environment: std::env::vars_os().chain([(variable.into(), value.into())]).collect(),
-        umask: status_field(ProcessId::own(), "Umask").and_then(|mask| u32::from_str_radix(&mask, 8).ok()),
+        umask: status(ProcessId::own()).and_then(|status| status.umask),
     };
     let Sent { mut sudo, pid, stream } = sudo_socket::send(sudo_command()?, &request).context(START_FAILURE)?;
     if let Err(error) = handshake(stream, || prepare(pid.into())) {

@@ -16,7 +16,6 @@ use super::server::Server;
 pub(crate) struct ExportedCluster {
     nodes: Vec<ExportedNode>,
     other_names: OtherNames,
-    #[serde(default)]
     has_kube_pods: bool,
 }
 
@@ -26,11 +25,8 @@ struct ExportedNode {
     node: Node,
     location: Option<NodeLocation>,
     voter: Option<bool>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     group: Option<String>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     servers: Vec<Server>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     is_client: Option<bool>,
     /// Used only in messages.
     file: Option<PathBuf>,

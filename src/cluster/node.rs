@@ -34,7 +34,6 @@ pub(crate) struct Node {
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) client_port: Option<u16>,
     pub(crate) peer_port: Option<u16>,
-    #[serde(default, skip_serializing_if = "PortOrigins::are_set_by_user")]
     pub(crate) port_origins: PortOrigins,
     /// Set when the node is resolved.
     #[serde(skip)]
@@ -47,7 +46,6 @@ pub(crate) struct Node {
     pub(crate) is_client: Option<bool>,
     /// `None` if the node is not a member.
     pub(crate) check: Option<Check>,
-    #[serde(flatten)]
     pub(crate) access: Access,
     /// Overrides what the check reports.
     #[serde(skip)]
@@ -88,13 +86,6 @@ pub(crate) enum PortOrigin {
 pub(crate) struct PortOrigins {
     pub(crate) client: PortOrigin,
     pub(crate) peer: PortOrigin,
-}
-
-impl PortOrigins {
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-    fn are_set_by_user(&self) -> bool {
-        *self == Self::default()
-    }
 }
 
 /// What the listening sockets of a member show, besides its ports.
@@ -217,7 +208,7 @@ impl Node {
 
     /// Whether it is a member with a port that evidence may replace.
     pub(crate) fn has_detectable_ports(&self) -> bool {
-        self.is_member() && !self.port_origins.are_set_by_user()
+        self.is_member() && self.port_origins != PortOrigins::default()
     }
 
     pub(crate) fn is_member(&self) -> bool {

@@ -3,8 +3,7 @@
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use anyhow::{Context, Error, Result, anyhow, bail};
-use serde::de::IgnoredAny;
+use anyhow::{Context, Error, Result, anyhow};
 
 use super::kube::Route;
 use super::node::{Node, NodeLocation};
@@ -12,47 +11,33 @@ use super::via::Via;
 use crate::error::{Missing, last_line};
 use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::in_own_session;
-use crate::session::protocol::{Hello, PROTOCOL, Request};
+use crate::session::protocol::{Hello, Request};
 use crate::session::{Client, sudo};
 
 /// Time limit for the login and the first reply.
 pub(crate) const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Node {
-    /// Starts a session without waiting for it.
-    pub(crate) fn start_session(&self) -> Result<Client> {
+    /// Starts a session, and checks its version.
+    pub(crate) fn start_session(&self, timeout: Duration) -> Result<Client> {
         let command = command(self)?;
         let node = self.clone();
         log::debug!("{}: starting a session with {}", self.name, command.get_program().display());
-        Client::start(command, move |status, stderr| explain_exit(&node, status, stderr))
-    }
-
-    /// Starts a session for the requests in docs/look-up/session.md, which do not depend on the protocol number.
-    pub(crate) fn open_public_session(&self, timeout: Duration) -> Result<Client> {
-        let mut session = self.start_session()?;
-        session.call::<IgnoredAny>(&Request::Hello { name: self.name.clone() }, timeout)?;
+        let mut session = Client::start(command, move |status, stderr| explain_exit(&node, status, stderr))?;
+        session.greet(timeout)?;
         Ok(session)
     }
 
-    /// Starts a session and checks its protocol number.
+    /// Starts a session that this process controls, and reads the facts of its namespace.
     pub(crate) fn open_session(&self, timeout: Duration) -> Result<(Client, Hello)> {
-        let mut session = self.start_session()?;
-        let hello: Hello = session.call(&Request::Hello { name: self.name.clone() }, timeout)?;
-        if hello.protocol != PROTOCOL {
-            let own = env!("CARGO_PKG_VERSION");
-            let Hello { version, protocol, .. } = hello;
-            bail!(Missing::new(format!(
-                "remote playdead {version} uses protocol {protocol}, but playdead {own} uses protocol {PROTOCOL}; \
-                 install the same version on both hosts"
-            )));
-        }
+        let mut session = self.start_session(timeout)?;
+        let hello = session.call(&Request::Hello { name: self.name.clone() }, timeout)?;
         Ok((session, hello))
     }
 }
 
 fn command(node: &Node) -> Result<Command> {
     let remote = |via: &Via, option: Option<&str>| {
-        via.require_ssh_config()?;
         let mut command = via.command(&["playdead", "session"]);
         node.privilege()?.apply(command.args(option));
         Ok(command)
@@ -88,11 +73,7 @@ fn explain_exit(node: &Node, status: ExitStatus, stderr: &str) -> Error {
     let message = if message.is_empty() { "no error message" } else { message };
     match status.code() {
         Some(127) => Missing::new(format!("{via}playdead not found on the remote host; install it there")).into(),
-        Some(4) => Missing::new(format!("{via}{message}")).into(),
-        Some(2) => {
-            let own = env!("CARGO_PKG_VERSION");
-            Missing::new(format!("{via}remote playdead does not support `session` ({message}); install {own}")).into()
-        }
+        Some(2 | 4) => Missing::new(format!("{via}{message}")).into(),
         Some(0) => anyhow!("{via}connection lost"),
         _ => anyhow!("{via}{message} ({status})"),
     }

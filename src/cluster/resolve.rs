@@ -274,10 +274,10 @@ impl Cluster {
     fn resolve_one(&self, node: &Node) -> Result<ResolvedNode> {
         let found = match &node.location {
             Some(NodeLocation::Via(_)) if node.pod.is_some() => {
-                self.hello_from_pod(node).map(|hello| (Presence::Elsewhere, hello.facts()))
+                self.hello_from_pod(node).map(|hello| (Presence::Elsewhere, hello.facts))
             }
             Some(NodeLocation::Via(_)) if node.addresses.is_empty() => {
-                self.pool(node)?.hello(node).map(|hello| (Presence::Elsewhere, hello.facts()))
+                self.pool(node)?.hello(node).map(|hello| (Presence::Elsewhere, hello.facts))
             }
             Some(NodeLocation::Via(_)) | None => Ok((Presence::Elsewhere, NodeFacts::default())),
             Some(location) => self.open(node, location).and_then(|target| {
@@ -347,8 +347,8 @@ impl Cluster {
     fn hello_from_pod(&self, node: &Node) -> Result<Hello> {
         let pool = self.pool(node)?;
         if pool.is_connected() {
-            match pool.call::<Hello>(node, &Request::Hello { name: node.name.clone() }, None, REPLY_TIMEOUT) {
-                Ok(hello) if !hello.addresses.is_empty() => return Ok(hello),
+            match pool.call::<Hello>(node, &Request::Hello { name: node.name.clone() }, REPLY_TIMEOUT) {
+                Ok(hello) if !hello.facts.detected().is_empty() => return Ok(hello),
                 _ => pool.close(),
             }
         }

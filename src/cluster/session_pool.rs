@@ -12,7 +12,7 @@ use super::remote::LOGIN_TIMEOUT;
 use crate::fault::partition::shares::NodeFacts;
 use crate::linux::thread::lock;
 use crate::session::protocol::Hello;
-use crate::session::{Capability, Client, REPLY_TIMEOUT};
+use crate::session::{Client, REPLY_TIMEOUT};
 
 /// The sessions to one node. No lock is held during a request.
 #[derive(Default)]
@@ -72,7 +72,7 @@ impl SessionPool {
         let (session, hello) = node.open_session(if is_retry { REPLY_TIMEOUT } else { LOGIN_TIMEOUT })?;
         let mut sessions = lock(&self.0);
         sessions.hello = Some(hello.clone());
-        sessions.last_facts = hello.facts();
+        sessions.last_facts = hello.facts.clone();
         sessions.idle.push(session);
         Ok(hello)
     }
@@ -82,16 +82,14 @@ impl SessionPool {
         &self,
         node: &Node,
         request: &impl Serialize,
-        needed: Option<Capability>,
         timeout: Duration,
     ) -> Result<T> {
         let (idle, generation) = {
             let mut sessions = self.working();
             (sessions.idle.pop(), sessions.generation)
         };
-        let mut session = idle.map_or_else(|| node.start_session(), Ok)?;
-        let supported = needed.map_or(Ok(()), |capability| session.require(capability, timeout));
-        let reply = supported.and_then(|()| session.call(request, timeout));
+        let mut session = idle.map_or_else(|| node.start_session(timeout), Ok)?;
+        let reply = session.call(request, timeout);
         let mut sessions = lock(&self.0);
         if sessions.generation == generation {
             sessions.idle.push(session);

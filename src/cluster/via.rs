@@ -5,16 +5,14 @@
 //! The prefix must not prompt for a password. When its stdin closes, it must exit together with its children.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write};
+use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::bail;
-use nix::unistd::{geteuid, getuid};
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::linux::process::privilege::in_own_session;
-use crate::linux::rights::is_started_for_other_user;
 
 /// Runs `$command` and kills its process group at EOF on stdin, which occurs when the connection closes. Stdin is
 /// duplicated to descriptor 3 because background jobs inherit every descriptor except stdin. [`script`] wraps this in
@@ -28,23 +26,15 @@ wait $child; code=$?
 kill $watch
 exit $code";
 
-const SSH_PREFIX: &str = "ssh -T -oBatchMode=yes -oRemoteCommand=none -oConnectTimeout=10 -oServerAliveInterval=5 \
-                          -oServerAliveCountMax=3";
-
 /// A command prefix that runs its remaining arguments on a remote node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
+#[display("{}", words.join(" "))]
 pub(crate) struct Via {
     words: Vec<String>,
     /// The local working directory, against which relative paths in the prefix resolve.
     directory: PathBuf,
     /// Additional variables for the local program.
     pub(super) env: BTreeMap<String, String>,
-    /// The `ssh-config` key, until [`Via::locate_ssh_config`] has added it to the words.
-    #[serde(skip)]
-    ssh_config: Option<PathBuf>,
-    /// A relative `ssh-config` that is not beside the nodes file, and must not be read from the working directory.
-    #[serde(skip)]
-    missing_ssh_config: Option<PathBuf>,
 }
 
 impl Via {
@@ -62,50 +52,11 @@ impl Via {
 
     /// `words` must not be empty.
     pub(super) fn of_words(words: Vec<String>) -> Self {
-        Self { words, directory: PathBuf::from("/"), env: BTreeMap::new(), ssh_config: None, missing_ssh_config: None }
-    }
-
-    /// Translates the `ssh` and `ssh-config` keys of release 08086de, with the options that it passed to ssh.
-    pub(super) fn ssh(destination: &str, ssh_config: Option<PathBuf>) -> Result<Self, String> {
-        let is_separator = |c: char| c.is_whitespace() || c.is_control();
-        if destination.is_empty() || destination.starts_with('-') || destination.contains(is_separator) {
-            return Err(format!("invalid ssh destination {destination:?}; use HOST or USER@HOST, or set via"));
-        }
-        let words = SSH_PREFIX.split(' ').chain([destination]).map(str::to_owned).collect();
-        Ok(Self { ssh_config, ..Self::of_words(words) })
+        Self { words, directory: PathBuf::from("/"), env: BTreeMap::new() }
     }
 
     pub(super) fn relative_to(&mut self, directory: &Path) {
         directory.clone_into(&mut self.directory);
-    }
-
-    /// Passes `ssh-config` to ssh. Call [`Via::relative_to`] first, because a file beside the nodes file is preferred.
-    ///
-    /// Release 08086de used the working directory. The caller chooses that directory and ssh runs the file's
-    /// `ProxyCommand`, so the fallback applies only if ssh has the caller's privileges. ssh inherits a setuid program's
-    /// user, but no file capabilities. `as_caller` means that ssh runs as the user who called sudo.
-    pub(super) fn locate_ssh_config(&mut self, as_caller: bool) {
-        let Some(config) = self.ssh_config.take() else { return };
-        let mut path = self.directory.join(&config);
-        if config.is_relative() && !path.exists() {
-            if as_caller || (!is_started_for_other_user() && getuid() == geteuid()) {
-                path = std::path::absolute(config).unwrap_or(path);
-            } else {
-                self.missing_ssh_config = Some(config);
-            }
-        }
-        self.words.splice(1..1, ["-F".into(), path.display().to_string()]);
-    }
-
-    /// Fails if `ssh-config` is missing. Reading the nodes file does not fail, so that its other nodes can be healed.
-    pub(super) fn require_ssh_config(&self) -> anyhow::Result<()> {
-        let Some(config) = &self.missing_ssh_config else { return Ok(()) };
-        bail!(
-            "ssh-config not found, and the working directory is not searched under sudo; move {} to {}, or set an \
-             absolute path",
-            config.display(),
-            self.directory.join(config).display()
-        )
     }
 
     /// Builds a remote command. It has no controlling terminal, because no user is there to answer a password prompt.
@@ -130,12 +81,6 @@ pub(crate) fn script(command: &str, env: &BTreeMap<String, String>) -> String {
     }
     let _ = writeln!(script, "command={}\n{SUPERVISOR_SCRIPT}\n}}", quoted(command));
     script
-}
-
-impl fmt::Display for Via {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.words.join(" "))
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! The metadata that a fault stores in the kernel.
 //!
-//! The table comment is frozen: it is nearly full, and earlier releases overlook a fault whose comment has extra words.
-//! Add a [`Field`] instead.
+//! The table comment is nearly full, and its format is fixed. Add a [`Field`] instead.
 
 use std::fmt;
 use std::str::FromStr;
@@ -110,7 +109,7 @@ impl Meta {
         is_inbound_block(self.kind, self.direction, self.proto)
     }
 
-    /// Distinguishes a share from `dead-host --direction from`. Older releases ignore a suffix of `dead-host`.
+    /// Distinguishes a share from `dead-host --direction from`.
     fn kind_suffix(&self) -> String {
         match self.partition {
             Some(PartitionExtent::Local(shares)) => format!(":shares={shares}"),
@@ -163,10 +162,11 @@ impl FromStr for Meta {
         };
         let (proto, connections) = proto.split_once(':').unwrap_or((proto, "all"));
         let meta = Self {
-            kind: kind.parse()?,
-            direction: Direction::from_name(direction).ok_or(())?,
-            proto: Proto::from_name(proto).ok_or(())?,
-            connections: Connections::from_name(connections).ok_or(())?,
+            // A stored `keep` has the rules of `reset`. It differed only in what its injection did.
+            kind: kind.replace("dead-process:keep", "dead-process:reset").parse()?,
+            direction: direction.parse().map_err(drop)?,
+            proto: proto.parse().map_err(drop)?,
+            connections: connections.parse().map_err(drop)?,
             since: since.into(),
             lease: lease.map(Duration::from_millis),
             digest: u32::from_str_radix(digest, 16).map_err(drop)?,
@@ -193,7 +193,7 @@ mod tests {
             loss(LossScope::Packet),
             loss(LossScope::Connection { seed: u32::MAX }),
         ];
-        kinds.extend(OpenConnections::ALL.map(Kind::DeadProcess));
+        kinds.extend([OpenConnections::Fin, OpenConnections::Reset].map(Kind::DeadProcess));
         kinds.extend(Code::ALL.map(Kind::Unreachable));
         kinds
     }

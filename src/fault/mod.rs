@@ -48,5 +48,5 @@ pub(crate) use spec::without_zone;
 pub use spec::{
     CHECK_PORTS, Fault, HEALTH_CHECK_PORTS, HitCheck, Lifetime, Member, Name, PartitionExtent, VERIFICATION_PORTS,
 };
-pub(crate) use text::list::{EMPTY_ENTRY, deserialize_list, joined, list_at_most, parse_list, short_list};
+pub(crate) use text::list::{EMPTY_ENTRY, Texts, deserialize_list, joined, list_at_most, parse_list, short_list};
 pub use text::place::in_place;

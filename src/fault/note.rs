@@ -2,12 +2,13 @@
 //! the fault's handle together with the text. No kind changes the verdict, but gaps are repeated beside it.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
-/// One line for the user. JSON reports and remote protocol 5 contain only its text: see [`Note::texts`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// One line for the user. JSON reports contain only its text: see [`Note::texts`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
+#[display("{text}")]
 pub(crate) struct Note {
     pub(crate) kind: NoteKind,
     pub(crate) text: String,
@@ -29,9 +30,6 @@ pub(crate) enum NoteKind {
     Advice,
     /// Like advice, but the same on every run. The command line shows it only after a failure, or with `-v`.
     Tip,
-    /// A remote host has sent only the text, or a kind of a later release.
-    #[serde(other)]
-    Unknown,
 }
 
 impl Note {
@@ -59,10 +57,6 @@ impl Note {
         Self { kind: NoteKind::Tip, text: text.into() }
     }
 
-    pub(crate) fn from_remote(text: impl Into<String>) -> Self {
-        Self { kind: NoteKind::Unknown, text: text.into() }
-    }
-
     pub(crate) fn is_gap(&self) -> bool {
         matches!(self.kind, NoteKind::Gap | NoteKind::Difference)
     }
@@ -75,11 +69,5 @@ impl Note {
     /// The form in which notes leave playdead.
     pub(crate) fn texts(notes: &[Self]) -> Vec<String> {
         notes.iter().map(|note| note.text.clone()).collect()
-    }
-}
-
-impl fmt::Display for Note {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use serde::de::{DeserializeOwned, IntoDeserializer};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::de::{DeserializeOwned, Error, IntoDeserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::kind::{Connections, Direction, Kind, Proto};
 use super::netns::other_targets::LeftToOtherTargets;
@@ -15,9 +15,9 @@ use super::scope::ProgramScope;
 use super::spec::{Lifetime, Name};
 use super::text::list::{deserialize_list, parse_list};
 
-/// A fault as the user has asked for it. This is also the wire format of sessions and of remote protocol 5.
+/// A fault as the user has asked for it. A session's `inject` request has these fields too.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(remote = "Self", rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 pub struct FaultRequest {
     /// The failure to simulate.
@@ -32,11 +32,10 @@ pub struct FaultRequest {
     #[serde(default, deserialize_with = "optional_ports")]
     pub connects_to: Option<Vec<Ports>>,
     /// Limits the fault to traffic between the peers and these hosts, which have no ports. Empty means no limit.
-    #[serde(default, deserialize_with = "hosts", serialize_with = "as_prefixes")]
+    #[serde(default, deserialize_with = "hosts")]
     pub with: Vec<PeerSpec>,
-    /// Spares traffic that has one of these addresses (and ports) at either end. Not serialized if empty, because older
-    /// peers of protocol 5 reject unknown fields here.
-    #[serde(default, deserialize_with = "deserialize_peers", skip_serializing_if = "Vec::is_empty")]
+    /// Spares traffic that has one of these addresses (and ports) at either end.
+    #[serde(default, deserialize_with = "deserialize_peers")]
     pub except: Vec<PeerSpec>,
     /// The affected direction.
     #[serde(default, deserialize_with = "any_case")]
@@ -47,8 +46,7 @@ pub struct FaultRequest {
     /// The affected TCP connections.
     #[serde(default, deserialize_with = "any_case")]
     pub connections: Connections,
-    /// Limits the fault to one program. Not serialized if absent, for the same reason as `except`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// Limits the fault to one program.
     pub scope: Option<ProgramScope>,
     /// Defaults to a name derived from the kind and the peers.
     #[serde(default)]
@@ -59,25 +57,22 @@ pub struct FaultRequest {
     /// Whether to replace faults that have the same name or overlap.
     #[serde(default)]
     pub replace: bool,
-    /// Whether to replace the fault of the same name, but none that only overlaps. Not serialized if false, because
-    /// older peers of protocol 5 reject unknown fields here.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// Whether to replace the fault of the same name, but none that only overlaps.
+    #[serde(default)]
     pub replace_by_name: bool,
-    /// Whether a derived name gets a suffix if any active fault has it, instead of restarting that fault. Not
-    /// serialized if false, for the same reason.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// Whether a derived name gets a suffix if any active fault has it, instead of restarting that fault.
+    #[serde(default)]
     pub separate: bool,
     /// Whether the fault may cut the caller's SSH connection.
     #[serde(default)]
     pub allow_lockout: bool,
-    /// Whether it may be injected in a container that uses the host's network. Not serialized, because older peers of
-    /// protocol 5 reject unknown fields here.
-    #[serde(default, skip_serializing)]
+    /// Whether it may be injected in a container that uses the host's network.
+    #[serde(default)]
     pub allow_host_network: bool,
 }
 
 /// A request whose roles and nodes have been resolved, with what their addresses alone would not show.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ResolvedRequest {
     /// Its nodes have their addresses. Each target looks up the remaining names.
     pub(crate) request: FaultRequest,
@@ -94,19 +89,6 @@ impl ResolvedRequest {
     pub(crate) fn without_nodes(request: FaultRequest) -> Self {
         let left_to_others = LeftToOtherTargets::default();
         Self { request, machines: BTreeSet::new(), names_processes: false, left_to_others }
-    }
-}
-
-// `remote = "Self"` derives inherent functions instead of these traits, so that deserializing can add a step.
-impl<'de> Deserialize<'de> for FaultRequest {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Self::deserialize(deserializer).map(Self::with_default_ports)
-    }
-}
-
-impl Serialize for FaultRequest {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Self::serialize(self, serializer)
     }
 }
 
@@ -135,16 +117,7 @@ fn shared_peers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<Vec<Pe
 }
 
 fn hosts<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<PeerSpec>, D::Error> {
-    deserialize_list(deserializer, parse_hosts)
-}
-
-/// Older peers of protocol 5 accept only prefixes, so only a name whose addresses are unknown is sent as a name.
-fn as_prefixes<S: Serializer>(hosts: &[PeerSpec], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(hosts.iter().flat_map(|host| match &host.host {
-        Host::Net(net) => vec![net.to_string()],
-        Host::Node { addresses, .. } => addresses.iter().map(|address| IpNet::from(*address).to_string()).collect(),
-        _ => vec![host.canonical()],
-    }))
+    only_hosts(deserialize_peers(deserializer)?).map_err(D::Error::custom)
 }
 
 fn optional_ports<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<Ports>>, D::Error> {
@@ -162,11 +135,15 @@ fn optional_ports<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<V
 /// # Errors
 /// Fails if an entry is none of these, or includes a port.
 pub fn parse_hosts(text: &str) -> Result<Vec<PeerSpec>, String> {
+    only_hosts(parse_peers(text)?)
+}
+
+fn only_hosts(peers: Vec<PeerSpec>) -> Result<Vec<PeerSpec>, String> {
     let host = |peer| match peer {
-        PeerSpec { host: Host::Net(_) | Host::Name(_), ports: None, .. } => Ok(peer),
+        PeerSpec { host: Host::Net(_) | Host::Name(_) | Host::Node { .. }, ports: None, .. } => Ok(peer),
         PeerSpec { text, .. } => Err(format!("{text}: --with takes an address, prefix or name, without a port")),
     };
-    parse_peers(text)?.into_iter().map(host).collect()
+    peers.into_iter().map(host).collect()
 }
 
 /// Parses a comma-separated list of fault names and peers for `heal`. Peers are returned in canonical form.
@@ -329,7 +306,6 @@ pub struct PartitionRequest {
     /// The safety checks to skip.
     pub overrides: Overrides,
     /// See [`FaultRequest::separate`].
-    #[serde(default)]
     pub separate: bool,
 }
 

@@ -1,10 +1,12 @@
 //! Limits a fault to one program.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
+
+use serde_with::{DeserializeFromStr, SerializeDisplay};
 
 use super::kind::Proto;
 use super::peer::{Host, PeerSpec};
@@ -14,13 +16,16 @@ use crate::id::ProcessId;
 const MAX_UNIT_BYTES: usize = 100;
 
 /// The program for which the peers fail, with all of its descendants.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, SerializeDisplay, DeserializeFromStr, Display)]
 pub enum ProgramScope {
     /// The commands that the playdead process or thread with this ID starts.
+    #[display("command:{_0}")]
     Command(ProcessId),
     /// A running process.
+    #[display("pid:{_0}")]
     Pid(ProcessId),
     /// A systemd system unit.
+    #[display("unit:{_0}")]
     Unit(String),
 }
 
@@ -54,16 +59,6 @@ impl ProgramScope {
     }
 }
 
-impl fmt::Display for ProgramScope {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Command(pid) => write!(f, "command:{pid}"),
-            Self::Pid(pid) => write!(f, "pid:{pid}"),
-            Self::Unit(unit) => write!(f, "unit:{unit}"),
-        }
-    }
-}
-
 impl FromStr for ProgramScope {
     type Err = String;
 
@@ -74,18 +69,13 @@ impl FromStr for ProgramScope {
 }
 
 /// A scope that refers to one run of its program.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, SerializeDisplay, DeserializeFromStr, Display)]
+#[display("{program} {id:x}")]
 pub struct ResolvedScope {
     /// The scope as requested.
     pub program: ProgramScope,
     /// Changes when a PID is reused or a unit restarts.
     pub id: u64,
-}
-
-impl fmt::Display for ResolvedScope {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {:x}", self.program, self.id)
-    }
 }
 
 impl FromStr for ResolvedScope {
@@ -97,21 +87,14 @@ impl FromStr for ResolvedScope {
     }
 }
 
-super::text::as_text::as_text!(ProgramScope, ResolvedScope);
-
 /// An address and port to which a scope's program has sent packets. The fields are documented in docs/look-up/json.md.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display)]
+#[display("{endpoint} ({})", proto.name())]
 pub struct Contact {
     /// The destination of the packets.
     pub endpoint: SocketAddr,
     /// TCP or UDP.
     pub proto: Proto,
-}
-
-impl fmt::Display for Contact {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.endpoint, self.proto.name())
-    }
 }
 
 #[cfg(test)]

@@ -1,28 +1,30 @@
 //! The definition of a fault: a plain value that can be printed, compared and tested without a kernel.
 
 use std::collections::BTreeSet;
-use std::fmt::{self, Write};
+use std::fmt::Write;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
+use derive_more::Display;
 use ipnet::IpNet;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
+
+use serde_with::{DeserializeFromStr, SerializeDisplay};
 
 use super::kind::{Connections, Direction, Kind, Loss, LossScope, Proto};
 use super::macs::MacAddresses;
 use super::netns::socket_owner::ControlGroup;
 use super::peer::{ResolvedPeer, has_endpoint, named, named_iter};
 use super::scope::ResolvedScope;
-use super::time;
 use crate::id::ProcessId;
 
 /// The prefix of table names, which the fault's name follows.
 const PREFIX: &str = "playdead-";
 
 /// The name of a fault, unique in a namespace.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, SerializeDisplay, DeserializeFromStr, Display)]
 pub struct Name(String);
 
 impl Name {
@@ -85,16 +87,8 @@ impl FromStr for Name {
     }
 }
 
-impl fmt::Display for Name {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-super::text::as_text::as_text!(Name);
-
 /// How long a fault lasts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Lifetime {
     /// Until it is healed.
     Open,
@@ -115,24 +109,6 @@ impl Lifetime {
             Self::Lease(lease) if lease.as_millis() == 0 => Err("a lease must be at least 1ms".into()),
             _ => Ok(()),
         }
-    }
-}
-
-/// In JSON, a lease is its duration, and a fault that ends with its process is `null`.
-impl Serialize for Lifetime {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self {
-            Self::Lease(lease) => time::in_json::serialize(lease, serializer),
-            Self::Open | Self::Held => serializer.serialize_none(),
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for Lifetime {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = Option::<time::in_json::Text>::deserialize(deserializer)?;
-        let lease = text.map(|text| text.parse::<D::Error>(time::duration)).transpose()?;
-        Ok(lease.map_or(Self::Held, Self::Lease))
     }
 }
 
@@ -172,7 +148,7 @@ pub enum PartitionExtent {
     Local(usize),
     /// They were reached through sessions, and may be on several hosts.
     Hosts(usize),
-    /// The release that injected the partition did not store the number.
+    /// The table does not store the number.
     Unknown,
 }
 
@@ -188,8 +164,6 @@ pub const HEALTH_CHECK_PORTS: RangeInclusive<u16> = 62_500..=62_999;
 /// How much a fault's holder needs to know about the programs that meet it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HitCheck {
-    /// The rules record nothing, as those of older releases do without a lease or a holder.
-    Off,
     /// The fault has no holder. Its rules record hits, which only `heal` judges.
     Recorded,
     /// The verdict is only reported. Where an ACK was pending at the commit, repeated data proves nothing.
@@ -204,7 +178,7 @@ pub enum HitCheck {
 impl HitCheck {
     /// Whether a process gives the fault a verdict, and so needs evidence from its start.
     pub(crate) fn is_judged(self) -> bool {
-        !matches!(self, Self::Off | Self::Recorded)
+        self != Self::Recorded
     }
 
     /// [`Required`](Self::Required), or else [`Reported`](Self::Reported).
@@ -227,12 +201,10 @@ pub struct Fault {
     pub connects_to: Vec<ResolvedPeer>,
     /// The outgoing TCP connections that the peers' processes had at the injection, as (local, remote). Rules match both
     /// ends, because Linux reuses a source port for other destinations.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub opened_connections: BTreeSet<(SocketAddr, SocketAddr)>,
     /// Limits the fault to traffic between the peers and these networks. Empty means no limit.
     pub with: Vec<IpNet>,
     /// Traffic from or to these addresses and ports is not affected.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub except: Vec<ResolvedPeer>,
     /// The affected direction.
     pub direction: Direction,
@@ -241,13 +213,10 @@ pub struct Fault {
     /// The affected connections. Only TCP has connections, so `proto` is TCP unless this is `All`.
     pub connections: Connections,
     /// The only program that is affected. `None` means the whole namespace.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<ResolvedScope>,
-    /// Whether the rules record evidence for a verdict.
-    #[serde(default, rename = "ignores_health_checks", with = "as_protocol_5")]
+    /// How exact the evidence for a verdict must be.
     pub hit_check: HitCheck,
     /// Set by `--no-require-hits`. The tables store it for `heal`.
-    #[serde(default)]
     pub allows_no_hits: bool,
     /// When the fault ends.
     pub lifetime: Lifetime,
@@ -260,25 +229,7 @@ pub struct Fault {
     #[serde(skip)]
     pub macs: MacAddresses,
     /// Set if the fault is a share of a partition.
-    #[serde(default)]
     pub partition: Option<PartitionExtent>,
-}
-
-/// Remote protocol 5 says only whether health checks are excluded from the hits, as they are in every verdict.
-/// The field does not survive a round trip, and only the process that commits the fault may rely on it.
-mod as_protocol_5 {
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    use super::HitCheck;
-
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-    pub(super) fn serialize<S: Serializer>(check: &HitCheck, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bool(*check != HitCheck::Off)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<HitCheck, D::Error> {
-        Ok(if bool::deserialize(deserializer)? { HitCheck::Required } else { HitCheck::Off })
-    }
 }
 
 impl Fault {

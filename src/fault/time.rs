@@ -25,6 +25,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 /// Fails if the text is not a duration, or is ambiguous like `1,500ms`, negative or longer than a year.
 pub fn pause(text: &str) -> Result<Duration, String> {
     let invalid = |reason: &str| format!("invalid duration {text:?}: {reason}");
+    // jiff takes the comma for a decimal point.
     if may_separate_thousands(text.trim()) {
         return Err(invalid("the comma is ambiguous; remove it, or use a point for a fraction"));
     }
@@ -40,20 +41,18 @@ pub fn pause(text: &str) -> Result<Duration, String> {
     duration.ok_or_else(|| format!("duration {text:?} is too long; the maximum is one year"))
 }
 
-/// Whether a comma, which the parser takes for a decimal point, could also separate thousands.
 fn may_separate_thousands(text: &str) -> bool {
     let is_iso_or_clock = text.contains(['P', 'p', ':']);
-    if is_iso_or_clock {
-        return false;
-    }
-    for (position, _) in text.match_indices(',') {
-        let before = text[..position].bytes().rev().take_while(u8::is_ascii_digit).count();
-        let after = text[position + 1..].bytes().take_while(u8::is_ascii_digit).count();
-        if (1..=3).contains(&before) && after == 3 && !text[position - before..].starts_with('0') {
-            return true;
-        }
-    }
-    false
+    let mut numbers = text.split(|c: char| !c.is_ascii_digit() && c != ',').filter_map(|number| number.split_once(','));
+    let is_grouped = |(first, rest): (&str, &str)| {
+        (1..=3).contains(&first.len()) && !first.starts_with('0') && rest.split(',').any(|group| group.len() == 3)
+    };
+    !is_iso_or_clock && numbers.any(is_grouped)
+}
+
+/// The duration in milliseconds, as JSON has it.
+pub(crate) fn ms(duration: Duration) -> f64 {
+    (duration.as_secs_f64() * 1e6).round() / 1e3
 }
 
 /// Formats a duration like `2.00 s`.
@@ -61,22 +60,11 @@ pub(crate) fn seconds(duration: Duration) -> String {
     format!("{:.2} s", duration.as_secs_f64())
 }
 
-/// Finds the reason for a syntax error by testing which correction makes the text valid.
 fn syntax_error(text: &str) -> String {
-    let is_valid = |text: &str| text.parse::<Span>().is_ok();
-    let units = text.split(|c: char| c.is_ascii_digit()).filter(|unit| !unit.is_empty());
-    let with_small_numbers = units.fold(String::new(), |text, unit| text + "1" + unit);
-    if is_valid(&format!("{text}s")) && text.ends_with(|c: char| c.is_ascii_digit()) {
-        format!("the unit is missing; use e.g. {}s", text.escape_debug())
-    } else if is_valid(&text.to_ascii_lowercase()) {
-        "units must be in lower case".into()
-    } else if is_valid(&with_small_numbers) && text.starts_with(|c: char| c.is_ascii_digit()) {
-        "a number has too many digits; the maximum is one year".into()
-    } else if text.contains('.') && is_valid(&with_small_numbers.replace("1.", "")) {
-        "write a fraction like 0.5s or 1.5h; only the last unit may have one, and not days or weeks".into()
-    } else {
-        "use e.g. 500ms, 30s, 2m or 1h30m".into()
+    if format!("{text}s").parse::<Span>().is_ok() && text.ends_with(|c: char| c.is_ascii_digit()) {
+        return format!("the unit is missing; use e.g. {}s", text.escape_debug());
     }
+    "use numbers with lower-case units, e.g. 500ms, 1.5s or 1h30m; the maximum is one year".into()
 }
 
 /// Formats a duration with only as many digits as are useful.
@@ -182,17 +170,14 @@ mod tests {
             ("1m1,500s", "ambiguous"),
             ("1,000,000us", "ambiguous"),
             ("1,500", "ambiguous"),
-            ("30S", "lower case"),
+            ("30S", "lower-case"),
             ("-1s", "negative"),
             ("1mo", "use days"),
-            ("0.5d", "fraction"),
-            (".5s", "like 0.5s"),
             ("0s", "too short"),
             ("999us", "too short"),
             ("367d", "too long"),
-            ("99999999999999999999h", "too many digits"),
-            ("", "use e.g. 500ms"),
-            ("soon", "use e.g. 500ms"),
+            ("99999999999999999999h", "e.g. 500ms"),
+            ("", "e.g. 500ms"),
         ] {
             let error = duration(text).expect_err(text);
             assert!(error.contains(reason), "{text}: {error}");

@@ -19,7 +19,6 @@ mod scope;
 mod slow;
 mod transaction;
 
-pub(crate) use commit::connections::Closed;
 pub(crate) use commit::local_fault::LocalFault;
 pub(crate) use commit::{commit_when, validate};
 pub(crate) use evidence::escape::{FaultView, Listing, LocatedNode, Nodes, PartitionNamespace, RemoteView, ShareCount};

@@ -1,7 +1,7 @@
 //! Removes the private cluster of a drill that was killed together with its guards.
 //!
 //! A drill locks a file in its lab's directory before it creates the lab. The kernel releases the lock when the drill
-//! dies, whatever its PID namespace. A lab without that file is never removed, because playdead 0.5.0 may be using it.
+//! dies, whatever its PID namespace. A lab without that file is never removed, because nothing shows whether it is in use.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -44,7 +44,7 @@ fn create_lock(lab: &str) -> Result<Flock<File>> {
     Ok(file)
 }
 
-/// The file is in the agent's directory, because `lab down` of every release expects only directories beside that.
+/// The file is in the agent's directory, because `lab down` expects only directories beside that.
 fn lock_path(lab: &str) -> PathBuf {
     lock_directory(lab).join("lock")
 }

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::etcd::read_command;
 use super::nodes::{Node, nodes};
-use crate::linux::process::tool::{Tool, find_on_path};
+use crate::linux::process::tool::Tool;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The flags of a member that a restore needs too. With the same values, the cluster and its members keep their IDs.
@@ -36,7 +36,7 @@ impl Backup {
         let command = read_command(first)?;
         let etcd = Path::new(command.lines().next().unwrap_or_default());
         let etcdctl = find_beside(etcd, "etcdctl")
-            .or_else(|| find_on_path("etcdctl"))
+            .or_else(|| which::which("etcdctl").ok())
             .context("etcdctl not found beside etcd or in PATH; install it (Debian package: etcd-client)")?;
         let restorer = find_restorer(etcd, &etcdctl)?;
         Ok(Self { members, file, etcdctl, restorer })
@@ -67,8 +67,12 @@ impl Backup {
 
 /// `etcdutl` exists since etcd 3.5, and `etcdctl` cannot restore since 3.6.
 fn find_restorer(etcd: &Path, etcdctl: &Path) -> Result<PathBuf> {
-    let candidates =
-        [find_beside(etcd, "etcdutl"), find_beside(etcdctl, "etcdutl"), Some(etcdctl.into()), find_on_path("etcdutl")];
+    let candidates = [
+        find_beside(etcd, "etcdutl"),
+        find_beside(etcdctl, "etcdutl"),
+        Some(etcdctl.into()),
+        which::which("etcdutl").ok(),
+    ];
     candidates.into_iter().flatten().find(|program| can_restore(program)).with_context(|| {
         format!("{} cannot restore a snapshot; install etcdutl beside it or in PATH", etcdctl.display())
     })

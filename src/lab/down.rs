@@ -84,7 +84,7 @@ fn keep_logs(directory: &Path) -> io::Result<()> {
         gone(fs::remove_dir_all(node.join("data")))?;
         gone(fs::remove_file(node.join("command")))?;
         gone(fs::remove_file(node.join("lock")))?;
-        // Older versions wrote `flags` instead of `command`.
+        // A stored lab may have `flags` instead of `command`.
         gone(fs::remove_file(node.join("flags")))?;
         // Succeeds only if the directory has no log.
         let _ = fs::remove_dir(&node);

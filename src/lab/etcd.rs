@@ -14,7 +14,7 @@ use super::process::{DYING, Process, wait_until};
 use crate::id::ProcessId;
 use crate::linux::process::autogroup::in_lighter_session;
 use crate::linux::process::output::last_line;
-use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool, find_on_path};
+use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool};
 use crate::linux::rights::is_started_for_other_user;
 use crate::linux::snapshot::Snapshot;
 
@@ -50,7 +50,7 @@ pub(super) fn find(program: Option<&Path>) -> Result<PathBuf> {
         return program.canonicalize().with_context(|| format!("cannot find {}", program.display()));
     }
     let path = if is_started_for_other_user() { "PATH, which sudo resets" } else { "PATH" };
-    let found = find_on_path("etcd").with_context(|| {
+    let found = which::which("etcd").ok().with_context(|| {
         format!("etcd not found in {path}; install it (Debian package: etcd-server) or pass --etcd-binary")
     })?;
     // `PATH` may have relative entries, and `lab start` may run in another directory.
@@ -176,7 +176,7 @@ pub(super) fn spawn(node: &Node) -> Result<Process> {
     Process::new(ProcessId::of_child(&child), &ns)
 }
 
-/// Reads the program and its flags, one per line. Release 08086de stored only `flags`, and ran the etcd on the `PATH`.
+/// Reads the program and its flags, one per line. A stored lab may have only `flags`, for the etcd on the `PATH`.
 pub(super) fn read_command(node: &Node) -> Result<String> {
     let read = |file: &Path| fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()));
     let command = node.directory().join("command");

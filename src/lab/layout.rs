@@ -10,10 +10,11 @@
 //! | `switch` | none | none |
 //! | `copy1`, `copy2`, only for `drill --leads` | `10.77.0.21`, `fd77::21`, ... | the same |
 
-use std::fmt::{self, Write};
+use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use anyhow::{Result, ensure};
+use derive_more::Display;
 use ipnet::IpNet;
 
 /// The lab's name when none is given.
@@ -28,7 +29,8 @@ const COPIES: u8 = 2;
 const LONGEST_NAME: usize = 32;
 
 /// The role of a node. Its text form is the node's name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display)]
+#[display(rename_all = "lowercase")]
 pub enum Role {
     /// The bridge that the others are plugged into. It has no addresses.
     Switch,
@@ -37,8 +39,10 @@ pub enum Role {
     /// The host for clients. The lab starts no process on it.
     Agent,
     /// A member of the etcd cluster, counted from 1.
+    #[display("etcd{_0}")]
     Etcd(u8),
     /// The host of one copy of a drill's service, counted from 1.
+    #[display("copy{_0}")]
     Copy(u8),
 }
 
@@ -91,18 +95,6 @@ impl Role {
         let v4 = IpAddr::from(Ipv4Addr::new(10, net4, 0, host));
         let v6 = IpAddr::from(Ipv6Addr::new(net6, 0, 0, 0, 0, 0, 0, low));
         Some([IpNet::new_assert(v4, 24), IpNet::new_assert(v6, 64)])
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Switch => f.write_str("switch"),
-            Self::Router => f.write_str("router"),
-            Self::Agent => f.write_str("agent"),
-            Self::Etcd(number) => write!(f, "etcd{number}"),
-            Self::Copy(number) => write!(f, "copy{number}"),
-        }
     }
 }
 

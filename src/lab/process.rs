@@ -70,9 +70,7 @@ impl Process {
 
     /// Returns its arguments. Empty once it has exited.
     pub(super) fn command_line(&self) -> Vec<String> {
-        let text = process::read(self.pid, "cmdline").unwrap_or_default();
-        let words = text.strip_suffix(b"\0").unwrap_or(&text).split(|byte| *byte == 0);
-        words.map(|word| String::from_utf8_lossy(word).into_owned()).collect()
+        process::strings(self.pid, "cmdline")
     }
 
     /// Sends a signal. Does nothing if the process has exited.

@@ -9,6 +9,7 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use encoding_rs::UTF_8;
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
 
@@ -78,7 +79,7 @@ pub fn read_text_up_to(path: &Path, max_bytes: u64) -> Result<String> {
 
 /// Like [`read_text_up_to`] for stdin, which may be a terminal and has no time limit.
 pub fn read_stdin(max_bytes: u64) -> Result<String> {
-    read_bounded(io::stdin(), max_bytes).and_then(text).context("cannot read stdin")
+    read_bounded(io::stdin(), max_bytes).and_then(|bytes| text(&bytes)).context("cannot read stdin")
 }
 
 /// Reads text from the result of [`open_path`].
@@ -91,7 +92,7 @@ pub fn read_found(found: File) -> Result<String> {
 
 fn read_found_up_to(found: File, max_bytes: u64) -> Result<String> {
     let is_pipe = found.metadata()?.file_type().is_fifo();
-    text(if is_pipe { read_pipe(found, max_bytes) } else { read_bounded(reopen_plain(&found)?, max_bytes) }?)
+    text(&if is_pipe { read_pipe(found, max_bytes) } else { read_bounded(reopen_plain(&found)?, max_bytes) }?)
 }
 
 /// Opening and reading a pipe can block, so this uses a thread and abandons it on timeout.
@@ -112,13 +113,13 @@ fn read_bounded(file: impl Read, max_bytes: u64) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Removes a byte order mark and converts CRLF to LF. A CR in a multi-line command would reach the shell as part of a
-/// word.
-fn text(bytes: Vec<u8>) -> Result<String> {
-    if matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
-        bail!("the file is encoded as UTF-16; save it as UTF-8");
+/// Decodes UTF-8, or UTF-16 with a byte order mark, and converts CRLF to LF. A CR in a multi-line command would reach
+/// the shell as part of a word.
+fn text(bytes: &[u8]) -> Result<String> {
+    let (text, encoding, has_errors) = UTF_8.decode(bytes);
+    if has_errors {
+        bail!("not a text file: invalid {}; save it as UTF-8", encoding.name());
     }
-    let Ok(text) = String::from_utf8(bytes) else { bail!("not a text file: invalid UTF-8; save it as UTF-8") };
     if text.contains('\0') {
         bail!("not a text file: contains a NUL byte");
     }

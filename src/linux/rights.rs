@@ -6,9 +6,13 @@ use anyhow::{Context, Result};
 use nix::sys::prctl::get_no_new_privs;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::{User, geteuid, getuid};
+use procfs_core::FromRead;
+use procfs_core::process::Status;
+use strum::IntoStaticStr;
 
 /// A capability, numbered as in `linux/capability.h`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr)]
+#[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
 pub enum Capability {
     /// Ignore the permissions of files.
     DacOverride = 1,
@@ -25,13 +29,7 @@ pub enum Capability {
 impl Capability {
     /// The name without `CAP_`, as container engines take it.
     pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::DacOverride => "DAC_OVERRIDE",
-            Self::NetAdmin => "NET_ADMIN",
-            Self::NetRaw => "NET_RAW",
-            Self::SysPtrace => "SYS_PTRACE",
-            Self::SysAdmin => "SYS_ADMIN",
-        }
+        self.into()
     }
 }
 
@@ -53,11 +51,11 @@ impl Rights {
     /// # Errors
     /// When `/proc` is not there.
     pub fn read() -> Result<Self> {
-        let status = fs::read_to_string("/proc/thread-self/status").context("cannot read /proc/thread-self/status")?;
+        let status = own_status()?;
         let map = fs::read_to_string("/proc/thread-self/uid_map").unwrap_or_default();
         Ok(Self {
-            effective: mask(&status, "CapEff:"),
-            bounding: mask(&status, "CapBnd:"),
+            effective: status.capeff,
+            bounding: status.capbnd.unwrap_or(0),
             user: geteuid().as_raw(),
             first_user_namespace: maps_everybody(&map),
         })
@@ -97,14 +95,12 @@ pub fn allow_more_files() {
 /// Whether this process was started with the signal ignored, as `nohup` does for `SIGHUP`. False without `/proc`, and
 /// once a handler is installed.
 pub fn ignores(signal: i32) -> bool {
-    let status = fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
-    mask(&status, "SigIgn:") & (1 << (signal - 1)) != 0
+    own_status().is_ok_and(|status| status.sigign & (1 << (signal - 1)) != 0)
 }
 
-/// Parses a bit mask from `/proc/PID/status` (`proc_pid_status(5)`).
-fn mask(status: &str, name: &str) -> u64 {
-    let line = status.lines().find_map(|line| line.strip_prefix(name));
-    line.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok()).unwrap_or(0)
+fn own_status() -> Result<Status> {
+    let status = fs::read("/proc/thread-self/status").context("cannot read /proc/thread-self/status")?;
+    Ok(Status::from_read(String::from_utf8_lossy(&status).as_bytes())?)
 }
 
 /// The initial user namespace maps all IDs to themselves. Only root can give another one such a map.
@@ -114,14 +110,7 @@ fn maps_everybody(map: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{maps_everybody, mask};
-
-    #[test]
-    fn the_effective_set_is_read_and_not_the_permitted_one() {
-        let status = "CapInh:\t0000000000000000\nCapPrm:\t000001ffffffffff\nCapEff:\t0000000000003000\n";
-        assert_eq!(mask(status, "CapEff:"), 1 << 12 | 1 << 13);
-        assert_eq!(mask("", "CapEff:"), 0);
-    }
+    use super::maps_everybody;
 
     #[test]
     fn a_map_of_one_user_is_not_the_first_namespace() {

@@ -8,7 +8,9 @@ use std::ffi::OsStr;
 use std::ops::Range;
 use std::sync::{LazyLock, PoisonError, RwLock};
 
-use super::{find_by_context, has_suffix, in_assignment, is_named, is_secret_name, name_before};
+use memchr::memmem;
+
+use super::context::{self, is_secret_name};
 
 /// A shorter value cannot be told from other text.
 const MIN_BYTES: usize = 6;
@@ -28,14 +30,14 @@ pub(crate) fn remember_variables(variables: impl IntoIterator<Item = (impl AsRef
 
 /// The same for the variables that a shell command sets, as in `DB_PASSWORD=x ./test`.
 pub(crate) fn remember_assignments(command: &str) {
-    let text = command.as_bytes();
-    for (equals, _) in command.match_indices('=') {
-        let name = name_before(text, equals);
-        if name.iter().any(u8::is_ascii_lowercase) || is_cluster_token(name) {
+    for secret in context::find(command.as_bytes()) {
+        // The secret of `ETCDCTL_USER` follows the user's name.
+        let before = command[..secret.start].rsplit_once('=').filter(|(_, user)| !user.contains(' '));
+        let name = before.and_then(|(name, _)| name.rsplit(|c: char| !c.is_alphanumeric() && c != '_').next());
+        if name.is_none_or(|name| name.contains(char::is_lowercase) || is_cluster_token(name)) {
             continue;
         }
-        let Some(secret) = in_assignment(text, equals) else { continue };
-        let word = String::from_utf8_lossy(&text[secret]);
+        let word = String::from_utf8_lossy(&command.as_bytes()[secret]);
         if word.starts_with(['$', '`']) {
             continue;
         }
@@ -48,36 +50,30 @@ pub(crate) fn remember_assignments(command: &str) {
 }
 
 /// etcd's cluster token is only a label, and often a part of the members' names.
-fn is_cluster_token(name: &[u8]) -> bool {
-    has_suffix(name, "cluster-token")
+fn is_cluster_token(name: &str) -> bool {
+    name.ends_with("CLUSTER_TOKEN")
 }
 
 /// Where the text has one of the values.
 pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
     let values = VALUES.read().unwrap_or_else(PoisonError::into_inner);
     let mut found = Vec::new();
-    let mut offset = 0;
-    for chunk in text.utf8_chunks() {
-        for value in values.iter() {
-            for (start, _) in chunk.valid().match_indices(value) {
-                found.push(offset + start..offset + start + value.len());
-            }
-        }
-        offset += chunk.valid().len() + chunk.invalid().len();
+    for value in values.iter() {
+        found.extend(memmem::find_iter(text, value).map(|start| start..start + value.len()));
     }
     found
 }
 
 /// The whole value if the name marks it as a secret, and otherwise a part such as the password of a URL.
 fn secrets_of(name: &OsStr, value: &OsStr) -> Vec<String> {
-    if is_cluster_token(name.as_encoded_bytes()) {
+    if is_cluster_token(&name.to_string_lossy()) {
         return Vec::new();
     }
-    if is_secret_name(name.as_encoded_bytes()) || is_named(name.as_encoded_bytes(), "pass") {
+    if is_secret_name(name.as_encoded_bytes()) || name.eq_ignore_ascii_case("pass") {
         return spellings(&value.to_string_lossy());
     }
     let assignment = [name.as_encoded_bytes(), b"=", value.as_encoded_bytes()].concat();
-    let parts = find_by_context(&assignment).into_iter();
+    let parts = context::find(&assignment).into_iter();
     parts.flat_map(|part| spellings(&String::from_utf8_lossy(&assignment[part]))).collect()
 }
 

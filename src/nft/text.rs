@@ -27,14 +27,7 @@ impl Display for Ruleset {
 impl Family {
     /// As nft writes it.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Inet => "inet",
-            Self::Ip => "ip",
-            Self::Ip6 => "ip6",
-            Self::Netdev => "netdev",
-            Self::Bridge => "bridge",
-            Self::Arp => "arp",
-        }
+        self.into()
     }
 }
 

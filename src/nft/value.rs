@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use strum::IntoStaticStr;
+
 use super::element::Element;
 use super::key::Key;
 use crate::fault::{ControlGroup, Device, Field, Holder};
@@ -27,7 +29,8 @@ impl Ruleset {
 }
 
 /// Which packets a table sees: `NFPROTO_*`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Family {
     /// IPv4 and IPv6 at the hooks of the IP stack.
     Inet = 1,

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::inject::Dropped;
 
-/// The total is called `packets`, because older Go clients decode every member of a `counters` reply as a counter.
+/// `packets` is the total.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct DropReport {
     packets: u64,

@@ -17,7 +17,7 @@ use super::request::{Injection, ObserveRequest, PrepareOptions, Subject};
 use super::roles::resolve_roles;
 use super::status::{StatusReport, status};
 use super::subject::{add_node_ports, resolve_remote_peers};
-use super::sudo::{Call, PrepareCall, Sudo};
+use super::sudo::{Call, Sudo};
 use super::targets::{SearchSelector, TargetSelector, Targets};
 use super::verify::{VerifyReport, verify_from};
 use crate::cluster::{Access, Aliases, Cluster, EtcdCluster, ExportedCluster};
@@ -50,7 +50,6 @@ impl Executor {
     }
 
     pub(crate) fn through(root: Arc<RootSession>, cluster: Arc<Cluster>, credentials: Credentials) -> Result<Self> {
-        root.require_same_version()?;
         let sudo = Sudo(root);
 
         let mut exported = ExportedCluster::new(&cluster);
@@ -72,9 +71,9 @@ impl Executor {
     ) -> Result<Prepared> {
         let Some(sudo) = &self.sudo else { return injection.prepare(&self.cluster, options, sockets) };
         let sent = self.without_remote_names(injection)?;
-        sudo.call::<()>(&Call::Prepare(Box::new(PrepareCall::new(sent, options))))?;
+        sudo.call::<()>(&Call::Prepare(Box::new(sent), options))?;
         Ok(Prepared {
-            plans: Plans::Sudo(sudo.clone(), injection.lifetime()),
+            plans: Plans::Sudo(sudo.clone()),
             flap: injection.flap,
             replaces: false,
             // The root session watches the nodes.

@@ -10,7 +10,7 @@ use super::fault_set::Replacement;
 use super::remote::RemotePlan;
 use super::sudo::{Call, Sudo, SudoFault};
 use crate::error::Usage;
-use crate::fault::{Fault, FlapSchedule, Lifetime, Note, Partition};
+use crate::fault::{Fault, FlapSchedule, Note, Partition};
 use crate::inject::{self, Approved, Backend, FaultContext, FaultHandle, LocalBackend};
 use crate::linux::timer::wait_for_wall_clock;
 
@@ -25,8 +25,8 @@ pub(crate) struct Prepared {
 pub(super) enum Plans {
     Local(Approved),
     Remote(RemotePlan),
-    /// The root session has the plans for a request with this lifetime.
-    Sudo(Sudo, Lifetime),
+    /// The root session has the plans.
+    Sudo(Sudo),
 }
 
 /// What a commit would do.
@@ -77,10 +77,10 @@ impl Prepared {
                         fault: plan.fault.clone(),
                         rules: plan.rules.clone(),
                     });
-                    notes.extend(plan.notes.iter().map(Note::from_remote));
+                    notes.extend_from_slice(&plan.notes);
                 }
             }
-            Plans::Sudo(sudo, _) => return sudo.call(&Call::Describe),
+            Plans::Sudo(sudo) => return sudo.call(&Call::Describe),
         }
         Ok(Planned { parts, partition: self.context.partition.clone(), flap: self.flap, notes })
     }
@@ -94,7 +94,7 @@ impl Prepared {
         match &mut self.plans {
             Plans::Local(approved) => approved.detect_kernel().and_then(|()| inject::validate(approved)),
             Plans::Remote(_) => Ok(()),
-            Plans::Sudo(sudo, _) => sudo.call(&Call::Validate),
+            Plans::Sudo(sudo) => sudo.call(&Call::Validate),
         }
     }
 
@@ -104,7 +104,7 @@ impl Prepared {
             Plans::Local(approved) => approved.plans().map(|plan| plan.fault.name.clone()).collect(),
             Plans::Remote(remote) => remote.plans().map(|(_, plan)| plan.fault.name.clone()).collect(),
             // The root session inspects its faults itself.
-            Plans::Sudo(..) => return Replacement::default(),
+            Plans::Sudo(_) => return Replacement::default(),
         };
         Replacement { names, of_overlapping: self.replaces, is_remote: self.is_remote() }
     }
@@ -114,7 +114,7 @@ impl Prepared {
         let backend: Box<dyn Backend> = match self.plans {
             Plans::Local(approved) => Box::new(LocalBackend::commit(approved, self.flap)?),
             Plans::Remote(remote) => Box::new(remote.commit(is_interrupted)?),
-            Plans::Sudo(sudo, lifetime) => Box::new(SudoFault::commit(sudo, None, lifetime)?),
+            Plans::Sudo(sudo) => Box::new(SudoFault::commit(sudo, None)?),
         };
         Ok(FaultHandle::new(backend, self.context))
     }
@@ -128,8 +128,8 @@ impl Prepared {
                 Box::new(LocalBackend::steady(inject::commit_when(approved, &BTreeSet::new(), wait)?))
             }
             Plans::Remote(_) => bail!(no_start_time()),
-            Plans::Sudo(sudo, lifetime) => {
-                let fault = Box::new(SudoFault::commit(sudo, Some(start), lifetime)?);
+            Plans::Sudo(sudo) => {
+                let fault = Box::new(SudoFault::commit(sudo, Some(start))?);
                 if let Err(error) = after_wait() {
                     return Err(fault.roll_back(error));
                 }

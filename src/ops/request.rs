@@ -21,8 +21,6 @@ pub(crate) struct HealRequest {
     /// Names of faults, or peers. Empty means all faults.
     #[serde(deserialize_with = "not_empty", skip_serializing_if = "Vec::is_empty")]
     pub(crate) names: Vec<String>,
-    /// Accepted for compatibility. It has no effect.
-    pub(crate) all: bool,
     /// How long a process that holds a fault may take to release it.
     #[serde(with = "time::in_json")]
     pub(crate) wait: Duration,
@@ -30,10 +28,9 @@ pub(crate) struct HealRequest {
     /// The reply then has the evidence instead of a verdict.
     pub(crate) among_others: bool,
     /// `None` leaves the choice to each fault.
-    #[serde(rename = "require-hits", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "require-hits")]
     pub(crate) require_hits: Option<bool>,
     /// Overrides `require_hits`, and also fails if a fault has expired or there is none.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) strict: bool,
 }
 
@@ -41,7 +38,6 @@ impl Default for HealRequest {
     fn default() -> Self {
         Self {
             names: Vec::new(),
-            all: false,
             wait: Duration::from_secs(10),
             among_others: false,
             require_hits: None,
@@ -170,8 +166,6 @@ pub(crate) struct ProbeCall {
     pub(crate) request: ProbeRequest,
     /// The namespaces or lab nodes to probe from, instead of the target.
     pub(crate) from: Vec<String>,
-    /// Whether to verify every active fault with the request's peers.
-    pub(crate) of_all_faults: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -218,7 +212,6 @@ pub(crate) enum Subject {
         request: FaultRequest,
         selectors: Vec<TargetSelector>,
         /// Chooses `a-follower`.
-        #[serde(default)]
         seed: u64,
     },
     Partition(PartitionRequest),
@@ -266,20 +259,6 @@ impl Injection {
         match &self.subject {
             Subject::Fault { request, .. } => request.scope.as_ref(),
             Subject::Partition(_) => None,
-        }
-    }
-
-    pub(super) fn lifetime(&self) -> Lifetime {
-        match &self.subject {
-            Subject::Fault { request, .. } => request.lifetime,
-            Subject::Partition(request) => request.lifetime,
-        }
-    }
-
-    pub(super) fn set_lifetime(&mut self, lifetime: Lifetime) {
-        match &mut self.subject {
-            Subject::Fault { request, .. } => request.lifetime = lifetime,
-            Subject::Partition(request) => request.lifetime = lifetime,
         }
     }
 }

@@ -12,11 +12,20 @@ pub(crate) fn plain(text: &str) -> String {
 /// Maximum lengths of a word and of a line in an error. Longer ones are shortened in the middle.
 const LONGEST_WORD: usize = 200;
 const LONGEST_LINE: usize = 2000;
+/// How a message introduces a command or an option for the user to paste.
+const COMMAND_MARKERS: [&str; 6] = ["run `", "use `", "run: ", "use --", "add --", "use the peer "];
 
-/// Formats a message as one sanitized line of bounded length, with credentials masked.
+/// Formats a message as one sanitized line, with credentials masked. Its length is bounded up to the first command that
+/// it suggests, because a command must stay whole.
 pub(crate) fn line(text: &str) -> String {
-    let words: Vec<_> = mask(text).split_whitespace().map(|word| cut(word, LONGEST_WORD)).collect();
-    plain(&cut(&words.join(" "), LONGEST_LINE))
+    let masked = mask(text).replace('\t', " ");
+    let lines: Vec<_> = masked.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    let text = lines.join(" ");
+
+    let command_start = COMMAND_MARKERS.iter().filter_map(|marker| text.find(marker)).min();
+    let (problem, advice) = text.split_at(command_start.unwrap_or(text.len()));
+    let words: Vec<_> = problem.split(' ').map(|word| cut(word, LONGEST_WORD)).collect();
+    plain(&(cut(&words.join(" "), LONGEST_LINE) + advice))
 }
 
 /// The most bytes that [`cut`] gives up to avoid splitting a word.
@@ -51,11 +60,20 @@ mod tests {
 
     #[test]
     fn an_error_is_one_line_however_long_and_wild_a_name_is() {
-        assert_eq!(line("no \"a\nb\t\u{1b}c\": do  this"), "no \"a b \u{fffd}c\": do this");
+        assert_eq!(line("no \"a\nb\t\u{1b}c\": do this\n"), "no \"a b \u{fffd}c\": do this");
         let long = line(&format!("{} is wrong: do this", "x".repeat(10_000)));
         assert!(long.len() < 300 && long.ends_with("x is wrong: do this"), "{long}");
         let long = line(&format!("no {}: do this", "x ".repeat(10_000)));
         assert!(long.len() < 2100 && long.ends_with("x : do this"), "{long}");
+    }
+
+    #[test]
+    fn a_suggested_command_stays_whole() {
+        let command = format!("sudo playdead hush db:1 -- java -cp {} 'a  b'", "lib/a.jar:".repeat(1000));
+        for advice in [format!("run: {command}"), format!("run `{command}`, or stop")] {
+            let line = line(&format!("{}; {advice}", "x".repeat(10_000)));
+            assert!(line.ends_with(&advice) && line.len() < advice.len() + 300, "{line}");
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Decides the outcome of a run. A run that was interrupted or could not clean up never passes.
 
 use anyhow::{Error, Result, anyhow};
+use derive_more::From;
 
 use super::work_files::WorkFiles;
 use crate::cleanup::cancel::CancelToken;
@@ -8,10 +9,12 @@ use crate::error::all_of;
 use crate::record::{Event, Record, RunResult};
 
 /// Why a step failed.
+#[derive(From)]
 pub(crate) enum Failure {
     Unmet(String),
     /// The step waits for something that can never happen.
     Deadlock(String),
+    #[from]
     Error(Error),
 }
 
@@ -33,12 +36,6 @@ impl Failure {
             Self::Error(error) => Some(error),
             Self::Unmet(_) | Self::Deadlock(_) => None,
         }
-    }
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        Self::Error(error)
     }
 }
 

@@ -10,6 +10,7 @@ use jiff::Timestamp;
 use super::context::{RunContext, add_commit_results};
 use crate::cleanup::cancel::CancelToken;
 use crate::error::all_of;
+use crate::fault::time::ms;
 use crate::fault::{Note, NoteKind, Partition};
 use crate::inject::{FaultEvidence, FaultHandle, FlapEvent, Injected, Packets, Transition, Verdict};
 use crate::linux::process::signals::Signals;
@@ -116,7 +117,7 @@ impl<'a> Faults<'a> {
                 // The heal records it beside the fault's verdict.
                 NoteKind::Gap | NoteKind::Difference => {}
                 NoteKind::Tip => log::debug!("{text}"),
-                NoteKind::Bystander | NoteKind::Caveat | NoteKind::Advice | NoteKind::Unknown => self.record.note(text),
+                NoteKind::Bystander | NoteKind::Caveat | NoteKind::Advice => self.record.note(text),
             }
         }
         replaced.and(started).map(|()| committed)
@@ -269,8 +270,4 @@ fn commit_time(injected: &Injected, before: Instant) -> Instant {
 fn describe_partition(planned: &Planned, injected: &Injected) -> Option<String> {
     let partition = planned.partition.as_ref()?;
     Some(format!("partition {}, {}; {}", partition.shown_groups(), injected.accuracy(), partition.describe_sides()))
-}
-
-fn ms(time: Duration) -> f64 {
-    time.as_secs_f64() * 1e3
 }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::fault::{self, HeldUntil};
 use super::{FORMAT, table};
+use crate::fault::time::ms;
 use crate::fault::{Edge, FlapSchedule, LatencyStats, Lifetime, in_place, list_peers, time};
 use crate::inject::{BothHits, FlapReport, Injected, InjectedPart, Transition};
 
@@ -51,10 +52,6 @@ pub(crate) fn edges_text(schedule: &FlapSchedule) -> String {
 
 fn name_of(edge: Edge) -> &'static str {
     if edge.down { "down" } else { "up" }
-}
-
-fn ms(duration: Duration) -> f64 {
-    duration.as_secs_f64() * 1e3
 }
 
 /// The fields are listed in `docs/look-up/json.md`.

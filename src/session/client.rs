@@ -6,15 +6,14 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Error, Result, anyhow, bail};
+use anyhow::{Context, Error, Result, anyhow};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
-use super::capability::{self, Capabilities, Capability};
 use super::engines::EngineCall;
 use super::protocol::{Notice, Reply, Request};
-use crate::error::{Missing, Usage, is_of};
+use super::version::Version;
 use crate::id::ProcessId;
 use crate::linux::process::child::{kill_group, poll_until, spawn_for_life, wait};
 use crate::linux::thread::{lock, start};
@@ -46,8 +45,6 @@ pub(crate) struct Client {
     /// The number of requests whose replies have not been read.
     unanswered: usize,
     stderr: Arc<Mutex<Vec<u8>>>,
-    /// Queried when a request first needs one.
-    capabilities: Option<Capabilities>,
 }
 
 impl Client {
@@ -83,39 +80,15 @@ impl Client {
             on_notice.inspect(|on_notice| on_notice(Notice::Closed));
         })?;
         let stderr = drain_stderr(stderr, is_root)?;
-        Ok(Self { child, is_root, explain_exit, stdin, replies, unanswered: 0, stderr, capabilities: None })
+        Ok(Self { child, is_root, explain_exit, stdin, replies, unanswered: 0, stderr })
     }
 
-    /// Like [`call`](Self::call), but fails first if the host lacks a capability that the request needs.
-    pub(crate) fn request<T: DeserializeOwned>(&mut self, request: &Request, timeout: Duration) -> Result<T> {
-        if let Some(capability) = capability::needed_for(request) {
-            self.require(capability, timeout)?;
-        }
-        self.call(request, timeout)
+    /// The first request of every session. Fails unless the other end has this version.
+    pub(crate) fn greet(&mut self, timeout: Duration) -> Result<()> {
+        let version: Version = self.call(&Request::Capabilities, timeout)?;
+        version.require_own(if self.is_root { "sudo" } else { "the remote host" })
     }
 
-    /// Fails with [`Missing`] if the host lacks the capability.
-    pub(crate) fn require(&mut self, capability: Capability, timeout: Duration) -> Result<()> {
-        if !self.capabilities(timeout)?.has(capability) {
-            let feature = capability.feature();
-            let own = env!("CARGO_PKG_VERSION");
-            bail!(Missing::new(format!(
-                "remote playdead is too old for {feature}; install {own} or later on that host"
-            )));
-        }
-        Ok(())
-    }
-
-    pub(crate) fn capabilities(&mut self, timeout: Duration) -> Result<&Capabilities> {
-        let capabilities = match self.capabilities.take().map_or_else(|| self.call(&Request::Capabilities, timeout), Ok)
-        {
-            Err(error) if is_of::<Usage>(&error) => Capabilities::default(),
-            reply => reply?,
-        };
-        Ok(self.capabilities.insert(capabilities))
-    }
-
-    /// Does not check whether the host knows the request.
     pub(crate) fn call<T: DeserializeOwned>(&mut self, request: &impl Serialize, timeout: Duration) -> Result<T> {
         self.send(request)?;
         self.receive(timeout)?.with_context(|| format!("no response within {} s", timeout.as_secs()))
@@ -255,7 +228,6 @@ mod tests {
     use std::sync::mpsc::channel;
 
     use super::*;
-    use crate::error::exit_code;
 
     const GENEROUS: Duration = Duration::from_secs(60);
 
@@ -299,18 +271,6 @@ mod tests {
         let output = "noise\n".repeat(MAX_NOISE_BYTES / 6 + 1) + "{\"ok\": 1}\n";
         read_replies(output.as_bytes(), send, |_| false);
         assert!(replies.recv().is_err());
-    }
-
-    #[test]
-    fn a_host_without_capabilities_is_asked_once_and_gets_no_newer_request() {
-        let script = r#"read -r _; echo '{"error": "unknown", "code": 2}'; while read -r _; do echo '{"ok": 1}'; done"#;
-        let mut client = session(script);
-        for _ in 0..2 {
-            let error = client.request::<u8>(&Request::Doctor, GENEROUS).unwrap_err();
-            assert!(error.to_string().starts_with("remote playdead is too old for remote `doctor`"), "{error}");
-            assert_eq!(exit_code(&error), 4);
-        }
-        assert_eq!(client.request::<u8>(&Request::Clock, GENEROUS).unwrap(), 1);
     }
 
     /// Asks for an engine call, and replies with the next line that it receives.

@@ -20,16 +20,9 @@ pub(crate) struct EngineCall {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum EngineAnswer {
-    Exited {
-        wait_status: i32,
-        stdout: String,
-        stderr: String,
-    },
-    /// `ETIMEDOUT` means that the engine hung. A root session of an earlier release would not see a new variant as an
-    /// answer, and would wait for ever.
-    NotStarted {
-        errno: i32,
-    },
+    Exited { wait_status: i32, stdout: String, stderr: String },
+    TimedOut,
+    NotStarted { errno: i32 },
 }
 
 impl EngineCall {
@@ -46,7 +39,7 @@ impl From<Result<Output, ToolError>> for EngineAnswer {
             Ok(Output { status, stdout, stderr }) => {
                 Self::Exited { wait_status: status.into_raw(), stdout: text(&stdout), stderr: text(&stderr) }
             }
-            Err(ToolError::TimedOut(_)) => Self::NotStarted { errno: libc::ETIMEDOUT },
+            Err(ToolError::TimedOut(_)) => Self::TimedOut,
             Err(ToolError::Io(error)) => Self::NotStarted { errno: error.raw_os_error().unwrap_or(libc::EINVAL) },
         }
     }
@@ -66,7 +59,7 @@ impl EngineAnswer {
             Self::Exited { wait_status, stdout, stderr } => {
                 Ok(Output { status: ExitStatus::from_raw(wait_status), stdout: stdout.into(), stderr: stderr.into() })
             }
-            Self::NotStarted { errno: libc::ETIMEDOUT } => Err(ToolError::timed_out(command, QUERY_TIMEOUT)),
+            Self::TimedOut => Err(ToolError::timed_out(command, QUERY_TIMEOUT)),
             Self::NotStarted { errno } => Err(io::Error::from_raw_os_error(errno).into()),
         }
     }
@@ -78,6 +71,8 @@ impl EngineAnswer {
 pub(crate) struct RelayRequest {
     /// For error messages.
     pub(crate) engines: EngineEnvironment,
+    /// sudo drops the variable, and the sudoers rule allows no option.
+    pub(crate) is_strict: bool,
 }
 
 #[cfg(test)]
@@ -113,11 +108,9 @@ mod tests {
     }
 
     #[test]
-    fn a_timeout_crosses_in_a_form_that_earlier_releases_know() {
+    fn a_timeout_stays_a_timeout() {
         let docker = Command::new("docker");
         let answer = json!(EngineAnswer::from(Err(ToolError::timed_out(&docker, QUERY_TIMEOUT))));
-        assert_eq!(answer, json!({"not-started": {"errno": libc::ETIMEDOUT}}));
-
         let error = from_value::<EngineAnswer>(answer).unwrap().into_output(&docker).unwrap_err();
         assert!(matches!(error, ToolError::TimedOut(_)), "{error:?}");
     }

@@ -2,12 +2,11 @@
 //!
 //! The other side is `session_server`, a higher layer, because it needs `ops`.
 
-mod capability;
 mod client;
 pub(crate) mod engines;
-
 pub(crate) mod protocol;
 pub(crate) mod sudo;
+mod version;
 
-pub(crate) use capability::{Capabilities, Capability};
 pub(crate) use client::{Client, REPLY_TIMEOUT};
+pub(crate) use version::capabilities;

@@ -1,8 +1,7 @@
 //! The messages between a controlling playdead and a remote `playdead session`, one JSON line each.
 //!
-//! Both ends must have the same protocol number. Change it if a host without a new field or rule would misjudge.
+//! Both ends have the same version, so these types can change freely.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -11,10 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ErrorReport;
 use crate::fault::partition::shares::NodeFacts;
-use crate::fault::{Fault, FaultRequest, LeftToOtherTargets, Mac, MacAddresses, Name, NoteKind, PartitionExtent};
-use crate::inject::{Closed, Packets};
-
-pub(crate) const PROTOCOL: u32 = 6;
+use crate::fault::{Fault, MacAddresses, Name, Note, Overrides, PartitionExtent, Proto, ResolvedPeer, ResolvedRequest};
+use crate::inject::CommitResult;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
@@ -37,7 +34,7 @@ pub(crate) enum Request {
     Delegate {},
     /// The `quorum` request of docs/look-up/session.md.
     Quorum {},
-    /// Returns the host's version and its additions to the protocol. Release cef9f62 replies with a usage error.
+    /// Returns the version. See `session::version`.
     Capabilities,
     /// Makes the session strict.
     Strict {},
@@ -72,84 +69,59 @@ pub(crate) enum Notice {
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Part {
     /// `None` if the part only removes the partitions in `gone`.
-    pub(crate) fault: Option<FaultRequest>,
+    pub(crate) rules: Option<PartRules>,
     /// Partitions to remove, because another host replaces its share of them.
     pub(crate) gone: Vec<Name>,
-    /// Null for a plain fault. Older controllers omit the field.
-    #[serde(default = "maybe_a_share")]
-    pub(crate) partition: Option<PartitionExtent>,
-    #[serde(default)]
-    pub(crate) allow_host_network: bool,
-    /// See [`FaultRequest::separate`]. For a share, it means that the name is derived and must still be free.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) separate: bool,
-    /// An older host ignores this, and then affects these packets a second time.
-    #[serde(default, skip_serializing_if = "LeftToOtherTargets::is_empty")]
-    pub(crate) left_to_others: LeftToOtherTargets,
+    /// Replaces the fault's lifetime, because the fault may cut the connection that would heal it.
+    pub(crate) lease: Duration,
+    /// Replaces the fault's own setting.
+    pub(crate) allow_lockout: bool,
     /// See [`Fault::allows_no_hits`].
-    #[serde(default)]
     pub(crate) allows_no_hits: bool,
-    /// See `ResolvedRequest::machines`. An older host ignores this, and blocks only the nodes' addresses.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) machines: BTreeSet<String>,
-    /// The MAC addresses of a share. An older host ignores this, and blocks only the addresses that the nodes have now.
-    #[serde(default, skip_serializing_if = "MacAddresses::is_empty")]
-    pub(crate) macs: MacAddresses,
-}
-
-#[expect(clippy::unnecessary_wraps, reason = "serde needs the type of the field")]
-fn maybe_a_share() -> Option<PartitionExtent> {
-    Some(PartitionExtent::Unknown)
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+pub(crate) enum PartRules {
+    Fault(ResolvedRequest),
+    Share(Share),
+}
+
+/// One host's share of a partition. It is not a whole [`Fault`], because root must not get one unchecked.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Share {
+    pub(crate) name: Name,
+    /// Whether the name is derived, and must still be free at the commit.
+    pub(crate) needs_free_name: bool,
+    pub(crate) blocked: Vec<ResolvedPeer>,
+    pub(crate) macs: MacAddresses,
+    pub(crate) proto: Proto,
+    pub(crate) partition: Option<PartitionExtent>,
+    pub(crate) overrides: Overrides,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Hello {
-    pub(crate) protocol: u32,
-    pub(crate) version: String,
-    /// The routable addresses.
-    pub(crate) addresses: Vec<IpAddr>,
-    /// All addresses, grouped by device. Older hosts omit the field.
-    #[serde(default)]
-    pub(crate) devices: Option<Vec<Vec<IpAddr>>>,
-    /// See [`NodeFacts::macs`]. Older hosts omit the field.
-    #[serde(default)]
-    pub(crate) macs: BTreeMap<IpAddr, Mac>,
+    /// Its name is empty.
+    pub(crate) facts: NodeFacts,
     pub(crate) namespace: String,
     /// The active shares of partitions, with the addresses that each blocks.
     pub(crate) partitions: Vec<(Name, Vec<IpAddr>)>,
 }
 
-impl Hello {
-    pub(crate) fn facts(&self) -> NodeFacts {
-        let devices = self.devices.clone().unwrap_or_else(|| vec![self.addresses.clone()]);
-        NodeFacts { namespace: Some(self.namespace.clone()), devices, macs: self.macs.clone(), ..NodeFacts::default() }
-    }
-}
-
 #[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
 pub(crate) struct PrepareReply {
     /// As text for `nft -f`. Empty if the part only removes faults.
     pub(crate) rules: String,
     pub(crate) fault: Fault,
-    #[serde(default)]
-    pub(crate) notes: Vec<String>,
+    pub(crate) notes: Vec<Note>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
 pub(crate) struct Committed {
     /// The time of the commit, by the remote monotonic clock.
     pub(crate) at_ns: u64,
-    pub(crate) took: Duration,
-    pub(crate) closed: Closed,
-    pub(crate) notes: Vec<String>,
-    /// The kind of each note. Releases up to 0.4.0 send none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) note_kinds: Vec<NoteKind>,
-    /// The replaced faults with their final counts.
-    pub(crate) replaced: Vec<(Name, Packets)>,
+    pub(crate) result: CommitResult,
+    pub(crate) notes: Vec<Note>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -212,29 +184,10 @@ mod tests {
         for message in [
             json!({"do": "hello", "name": "a"}),
             json!({"do": "clock"}),
-            json!({"do": "prepare", "fault": null, "gone": []}),
+            json!({"do": "prepare", "gone": [], "lease": [1, 0], "allow-lockout": false, "allows-no-hits": false}),
             json!({"do": "commit", "at-ns": 1}),
         ] {
             assert!(!request(message.clone()).ends_with_caller(), "{message}");
         }
-    }
-
-    #[test]
-    fn a_part_from_an_older_controller_may_be_a_share() {
-        let partition = |part| from_value::<Part>(part).unwrap().partition;
-        assert!(matches!(partition(json!({"fault": null, "gone": []})), Some(PartitionExtent::Unknown)));
-        assert!(partition(json!({"fault": null, "gone": [], "partition": null})).is_none());
-    }
-
-    #[test]
-    fn the_addresses_of_an_older_host_count_as_one_device() {
-        let addresses = ["10.0.0.1", "10.0.1.1"];
-        let mut hello =
-            json!({"protocol": 5, "version": "0.1.0", "addresses": addresses, "namespace": "n", "partitions": []});
-        let devices = |hello: &Value| json!(Hello::deserialize(hello).unwrap().facts().devices);
-        assert_eq!(devices(&hello), json!([addresses]));
-
-        hello["devices"] = json!([["10.0.0.1"], ["10.0.1.1"]]);
-        assert_eq!(devices(&hello), hello["devices"]);
     }
 }

@@ -10,17 +10,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 use nix::unistd::{User, geteuid};
 use serde::Serialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::client::Client;
 use super::engines::RelayRequest;
-use super::protocol::{Notice, Reply, Request};
-use crate::error::{Missing, Usage, is_of, last_line};
+use super::protocol::{Notice, Reply};
+use crate::error::{Missing, last_line};
 use crate::fault::joined;
 use crate::linux::container::EngineEnvironment;
 use crate::linux::process::signals::{WAKE, signal_own_process};
@@ -46,11 +46,9 @@ pub(crate) struct RootSession {
 }
 
 impl RootSession {
-    /// With `may_prompt`, sudo can ask for a password on a terminal. Fails with [`Missing`] if sudo refuses.
-    pub(crate) fn start(may_prompt: bool) -> Result<Arc<Self>> {
-        let command = session().or_else(|denial| {
-            if may_prompt { prompt("session", denial).and_then(|()| session()) } else { Err(denial) }
-        });
+    /// sudo can ask for a password on a terminal. Fails with [`Missing`] if sudo refuses.
+    pub(crate) fn start() -> Result<Arc<Self>> {
+        let command = session().or_else(|denial| prompt("session", denial).and_then(|()| session()));
         let explain = |denial| {
             let command = own_command();
             let advice = sudoers_advice();
@@ -59,51 +57,24 @@ impl RootSession {
                  `{command}`, or {advice}"
             ))
         };
-        Self::spawn(command.map_err(explain)?, || {})
+        Self::spawn(command.map_err(explain)?, false, || {})
     }
 
     /// Signals to the root session act as if they were sent to this process, while it holds a fault there.
-    pub(crate) fn spawn(sudo: Command, on_close: impl Fn() + Send + 'static) -> Result<Arc<Self>> {
+    pub(crate) fn spawn(sudo: Command, is_strict: bool, on_close: impl Fn() + Send + 'static) -> Result<Arc<Self>> {
         let held = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&held);
-        let client = Client::start_root(sudo, move |notice| {
+        let mut client = Client::start_root(sudo, move |notice| {
             if count.load(Ordering::SeqCst) > 0 {
                 signal_own_process(if let Notice::Woken = notice { WAKE } else { Signal::SIGTERM });
             }
-            matches!(notice, Notice::Closed).then(&on_close);
-        })?;
-        let root = Self { client: Mutex::new(client), held };
-        // An older playdead rejects this request, and then also those that depend on it.
-        let _ = root.call::<IgnoredAny>(&RelayRequest { engines: EngineEnvironment::current() });
-        Ok(Arc::new(root))
-    }
-
-    /// sudo drops the variable, and the sudoers rule allows no option.
-    pub(crate) fn make_strict(&self) -> Result<()> {
-        match self.call::<IgnoredAny>(&Request::Strict {}) {
-            Err(error) if is_of::<Usage>(&error) => {
-                let own = env!("CARGO_PKG_VERSION");
-                bail!(Missing::new(format!(
-                    "sudo runs a playdead that is too old for --strict; install {own} in its place"
-                )))
+            if let Notice::Closed = notice {
+                on_close();
             }
-            reply => reply.map(drop),
-        }
-    }
-
-    /// Delegated calls may differ between versions.
-    pub(crate) fn require_same_version(&self) -> Result<()> {
-        let own = env!("CARGO_PKG_VERSION");
-        let mut client = lock(&self.client);
-        let version = match &*client.capabilities(NO_TIMEOUT)?.version {
-            version if version == own => return Ok(()),
-            // Only 0.1.0 has no capabilities.
-            "" => "0.1.0",
-            version => version,
-        };
-        bail!(Missing::new(format!(
-            "sudo runs a different version of playdead ({version}); install {own} in its place"
-        )))
+        })?;
+        client.greet(NO_TIMEOUT)?;
+        client.call::<()>(&RelayRequest { engines: EngineEnvironment::current(), is_strict }, NO_TIMEOUT)?;
+        Ok(Arc::new(Self { client: Mutex::new(client), held }))
     }
 
     pub(crate) fn call<T: DeserializeOwned>(&self, request: &impl Serialize) -> Result<T> {
@@ -245,18 +216,11 @@ fn escape(word: &str, special: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::exit_code;
 
     fn shell(script: &str) -> Command {
         let mut shell = Command::new("sh");
         shell.args(["-c", script]);
         shell
-    }
-
-    /// Rejects `relay`, as an older playdead does, and gives `reply` to the next request.
-    fn root_session(reply: &str) -> Arc<RootSession> {
-        let script = format!(r#"read -r _; echo '{{"error": "unknown", "code": 2}}'; read -r _; echo '{reply}'"#);
-        RootSession::spawn(shell(&script), || {}).unwrap()
     }
 
     #[test]
@@ -274,21 +238,8 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_version_gets_delegated_calls() {
-        let announcing = |version: &str| format!(r#"{{"ok": {{"version": "{version}", "capabilities": []}}}}"#);
-        root_session(&announcing(env!("CARGO_PKG_VERSION"))).require_same_version().unwrap();
-
-        let oldest = r#"{"error": "unknown", "code": 2}"#.to_owned();
-        for (reply, version) in [(announcing("0.2.0"), "(0.2.0)"), (oldest, "(0.1.0)")] {
-            let error = root_session(&reply).require_same_version().unwrap_err();
-            assert!(error.to_string().contains(version), "{error}");
-            assert_eq!(exit_code(&error), 4);
-        }
-    }
-
-    #[test]
     fn the_exit_of_the_root_session_is_an_error() {
-        let error = root_session("").call::<Value>(&"request").unwrap_err();
+        let error = RootSession::spawn(shell("read -r _"), false, || {}).err().unwrap();
         assert_eq!(error.to_string(), "`sudo playdead session` exited unexpectedly; its held faults have ended");
     }
 

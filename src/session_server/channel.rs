@@ -44,8 +44,8 @@ pub(super) enum Input<Request = Result<Map<String, Value>, Usage>> {
 
 #[derive(PartialEq, Eq)]
 enum ErrorFormat {
-    /// The frozen fields of docs/look-up/session.md and protocol 5.
-    Released,
+    /// The fields of docs/look-up/session.md.
+    Public,
     WithRemedy,
 }
 
@@ -101,7 +101,7 @@ impl Channel {
             is_closed: false,
             id: None,
             exits_with_reader: false,
-            error_format: ErrorFormat::Released,
+            error_format: ErrorFormat::Public,
             catches_terminating_signals: false,
         })
     }
@@ -193,7 +193,7 @@ impl Channel {
         }
     }
 
-    /// From now on, errors include their remedy as a value. Only for a client of this version, as other replies are frozen.
+    /// From now on, errors include their remedy as a value. Only for a playdead on this host.
     pub(super) fn send_remedies(&mut self) {
         self.error_format = ErrorFormat::WithRemedy;
     }
@@ -203,7 +203,7 @@ impl Channel {
         let mut reply = Reply::new(result);
         if let Reply::Failed(report) = &mut reply {
             report.edit_text(record::line);
-            if self.error_format == ErrorFormat::Released {
+            if self.error_format == ErrorFormat::Public {
                 report.flatten();
             }
         }

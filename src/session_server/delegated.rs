@@ -44,10 +44,9 @@ impl Delegated {
                 self.executor = Some(Executor::direct(Arc::new(cluster)));
                 Value::Null
             }
-            Call::Prepare(request) => {
+            Call::Prepare(injection, options) => {
                 self.prepared = None;
                 self.sockets.close_unused();
-                let (injection, options) = request.into_parts();
                 self.is_dry_run = options.dry_run;
                 self.prepared = Some(executor?.prepare(&injection, options, &mut self.sockets)?);
                 Value::Null

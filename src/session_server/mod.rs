@@ -37,7 +37,7 @@ use crate::ops::{self, TargetSelector, Targets};
 use crate::record;
 use crate::session::engines::RelayRequest;
 use crate::session::protocol::{Notice, Request, nanos};
-use crate::session::{Capabilities, sudo};
+use crate::session::{capabilities, sudo};
 
 /// Serves requests until stdin closes. Those without a target act on `selectors`.
 pub(crate) fn run(
@@ -139,9 +139,9 @@ impl Session {
         if kind.ends_with_caller() {
             self.channel.exit_with_reader()?;
         }
-        // `relay` brings the caller's engine settings, and `capabilities` or `strict` may precede it. For a
-        // container on the command line, sudo has already allowed root's engine.
-        let sets_engines = matches!(kind, Request::Capabilities | Request::Strict {} | Request::Relay {});
+        // `relay` brings the caller's engine settings, and the greeting precedes it. For a container on the
+        // command line, sudo has already allowed root's engine.
+        let sets_engines = matches!(kind, Request::Capabilities | Request::Relay {});
         if self.is_restricted && !sets_engines && !matches!(self.home.origin, NetnsSelector::Container(_)) {
             caller::restrict_engines(EngineEnvironment::current());
         }
@@ -160,15 +160,15 @@ impl Session {
                 self.delegated.run(call, &mut self.channel, self.enable_logging)?
             }
             Request::Relay {} => {
-                let RelayRequest { engines } = parse(request)?;
+                let RelayRequest { engines, is_strict } = parse(request)?;
                 self.channel.leave_engines_to_client();
                 caller::restrict_engines(engines);
                 // The caller decides, whatever root's environment says.
-                self.is_strict = false;
+                self.is_strict = is_strict;
                 Value::Null
             }
             Request::Strict {} => self.make_strict(&request)?,
-            Request::Capabilities => json!(Capabilities::own()),
+            Request::Capabilities => capabilities(),
             Request::Doctor => json!(ops::examine(&self.target(selector)?.opened?)?),
             Request::Hello { name } => {
                 let target = self.target(selector)?.opened?;

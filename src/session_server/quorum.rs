@@ -15,7 +15,7 @@ use crate::cluster::{
     Cluster, HEALTH_TIMEOUT, KubeOptions, KubeSource, MemberSource, Node, OtherNames, stateful_set_deadlock,
 };
 use crate::error::Usage;
-use crate::fault::time;
+use crate::fault::{Texts, time};
 use crate::inject::NetnsSelector;
 use crate::ops::{Credentials, Executor, HealthRequest, QuorumReport, TargetSelector};
 use crate::render::{self, Rendered};
@@ -34,23 +34,6 @@ struct QuorumRequest {
     check: Option<Texts>,
     wait: Option<TimeLimit>,
     timeout: Option<TimeLimit>,
-}
-
-/// Not split at commas, because a label selector or an HTTP path may contain them.
-#[derive(Deserialize)]
-#[serde(untagged, expecting = "expected a string or a list of strings")]
-enum Texts {
-    One(String),
-    Several(Vec<String>),
-}
-
-impl Texts {
-    fn into_list(self) -> Vec<String> {
-        match self {
-            Self::One(text) => vec![text],
-            Self::Several(texts) => texts,
-        }
-    }
 }
 
 #[derive(Clone, Copy, Deserialize)]

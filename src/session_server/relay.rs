@@ -18,10 +18,7 @@ use crate::session::sudo::RootSession;
 /// `sudo` starts the root session. Returns its exit code.
 pub(super) fn run(sudo: Command, mut is_strict: bool) -> Result<ExitCode> {
     let mut client = Channel::open()?;
-    let root = RootSession::spawn(sudo, client.closer())?;
-    if is_strict {
-        root.make_strict()?;
-    }
+    let root = RootSession::spawn(sudo, is_strict, client.closer())?;
     while let Some(request) = client.receive(None) {
         let reply = request.map_err(Into::into).and_then(|request| handle(request, &mut client, &root, &mut is_strict));
         if (reply.is_err() && root.has_exited()) || !client.reply(reply)? {

@@ -36,9 +36,18 @@ impl TryFrom<Map<String, Value>> for Inject {
         let scope = serde_json::from_value::<Option<String>>(fields.remove("scope").unwrap_or_default())?;
         let scope = scope.as_deref().map(parse_scope).transpose().map_err(serde::de::Error::custom)?;
         let require_hits = serde_json::from_value(fields.remove("require-hits").unwrap_or_default())?;
-        let request = FaultRequest { scope, ..serde_json::from_value(fields.into())? };
+        let lifetime = lifetime_of(serde_json::from_value(fields.remove("for").unwrap_or_default())?);
+        let request = FaultRequest { scope, lifetime, ..serde_json::from_value(fields.into())? }.with_default_ports();
         Ok(Self { request, flap, require_hits })
     }
+}
+
+/// The value of `for`.
+#[derive(Deserialize)]
+struct Lease(#[serde(with = "time::in_json::nonzero")] Duration);
+
+fn lifetime_of(lease: Option<Lease>) -> Lifetime {
+    lease.map_or(Lifetime::Held, |Lease(lease)| Lifetime::Lease(lease))
 }
 
 /// `process:PID` is the client itself. If it has not started the session, its PID may mean another process here.
@@ -74,7 +83,7 @@ pub(super) struct Partition {
     groups: Vec<Vec<Value>>,
     name: Option<Name>,
     #[serde(rename = "for")]
-    lifetime: Option<Lifetime>,
+    lifetime: Option<Lease>,
     flap: Option<Flap>,
     pub(super) require_hits: Option<bool>,
     #[serde(default)]
@@ -101,7 +110,7 @@ impl Partition {
         let groups =
             groups.into_iter().map(|group| group.into_iter().map(&mut add).collect()).collect::<Result<_>>()?;
         let overrides = Overrides { replace, allow_lockout, allow_host_network };
-        let mut lifetime = lifetime.unwrap_or(Lifetime::Held);
+        let mut lifetime = lifetime_of(lifetime);
         let flap = flap.map(|flap| flap.schedule(&mut lifetime)).transpose()?;
         let request =
             PartitionRequest { one_way, name, lifetime, overrides, separate, ..PartitionRequest::of_groups(groups) };

@@ -8,7 +8,6 @@ use serde_json::json;
 use super::channel::Channel;
 use super::faults::Faults;
 use crate::error::{Missing, is_of};
-use crate::fault::Note;
 use crate::inject::{self, ActiveFault, FaultContext, FaultHandle, LocalBackend, NetnsTarget};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::netns::NetNs;
@@ -16,7 +15,7 @@ use crate::linux::remedy;
 use crate::linux::timer::{self, Timer};
 use crate::ops;
 use crate::session::REPLY_TIMEOUT;
-use crate::session::protocol::{Committed, Hello, PROTOCOL, Part, PrepareReply, Request, nanos};
+use crate::session::protocol::{Committed, Hello, Part, PrepareReply, Request, nanos};
 
 /// How long a prepared part waits for its commit time.
 const SCHEDULE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,13 +27,8 @@ pub(super) fn hello(ns: &NetNs) -> Result<Hello> {
     };
     let faults = Nft::open(ns).and_then(|nft| inject::read(&nft)).map_err(explain)?;
     let shares = faults.into_iter().filter(ActiveFault::is_share);
-    let facts = inject::node_facts("", ns)?;
     Ok(Hello {
-        protocol: PROTOCOL,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        addresses: facts.detected(),
-        devices: Some(facts.devices),
-        macs: facts.macs,
+        facts: inject::node_facts("", ns)?,
         namespace: ns.global_id()?,
         partitions: shares
             .map(|share| (share.name, share.peers.iter().map(|peer| peer.net.addr()).collect()))
@@ -57,7 +51,7 @@ pub(super) fn prepare_and_commit(
     let fault = inject::commit_when(approved, &part.gone.iter().cloned().collect(), |plans| {
         let (plan, _) = plans.first().context("internal error: the prepare request produced no plan")?;
         let prepared =
-            PrepareReply { rules: plan.rules.to_string(), fault: plan.fault.clone(), notes: Note::texts(&plan.notes) };
+            PrepareReply { rules: plan.rules.to_string(), fault: plan.fault.clone(), notes: plan.notes.clone() };
         let prepared_at = timer::now()?;
         channel.reply(Ok(json!(prepared)))?;
         let scheduled = wait_for_commit_time(channel)?;
@@ -73,18 +67,12 @@ pub(super) fn prepare_and_commit(
     })?;
     let at_ns = nanos(timer::now()?.saturating_sub(fault.last_commit.map_or(Duration::ZERO, |time| time.elapsed())));
     let notes = fault.notes();
-    let note_kinds = notes.iter().map(|note| note.kind).collect();
-    let mut committed = Committed { at_ns, notes: Note::texts(&notes), note_kinds, ..Committed::default() };
-    if let Some(part) = fault.parts.first() {
-        committed.took = part.took;
-        committed.closed = part.closed.clone();
-        committed.replaced = part.replaced_counts();
-    }
     // The controller asks for the evidence by this key, which still works if the target has left the namespace.
     let key = fault.name().map(ToString::to_string);
     let handle = FaultHandle::new(Box::new(LocalBackend::steady(fault)), FaultContext::default());
+    let result = handle.injected().parts.first().and_then(|part| part.commit.clone()).unwrap_or_default();
     faults.keep(Some(namespace), handle, key, !part.allows_no_hits)?;
-    Ok(committed)
+    Ok(Committed { at_ns, result, notes })
 }
 
 /// Returns the scheduled commit time, by the monotonic clock.

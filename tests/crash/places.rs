@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use playdead::fault::Name;
 use playdead::linux::netns::NetNs;
-use testkit::cli::{playdead, timeless, words};
+use testkit::cli::{playdead, timeless, with_options, words};
 use testkit::eventually;
 use testkit::net::{ip, run_in};
 
@@ -53,13 +53,12 @@ impl Places {
     /// The real command line, in all places unless it names nodes; `FILE` stands for a file of them.
     pub(crate) fn command(&self, line: &str) -> Vec<OsString> {
         let mut command = vec![playdead().get_program().to_owned()];
-        let line = if line.contains("FILE") {
-            line.replace("FILE", &self.nodes().display().to_string())
+        if line.contains("FILE") {
+            command.extend(words(&line.replace("FILE", &self.nodes().display().to_string())).map(OsString::from));
         } else {
-            command.extend(self.names.iter().flat_map(|name| ["--netns".into(), name.into()]));
-            line.to_owned()
-        };
-        command.extend(words(&line).map(OsString::from));
+            let targets: Vec<_> = self.names.iter().flat_map(|name| ["--netns", name]).collect();
+            command.extend(with_options(&targets, words(line)));
+        }
         command
     }
 

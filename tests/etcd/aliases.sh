@@ -102,7 +102,7 @@ test_followers_are_all_other_voters_and_keep_their_nodes_while_they_are_disrupte
     for command in "dead-process followers --node app --dry-run" "dead-host --node followers --dry-run" \
       "dead-host followers --dry-run" "probe followers:2379 --node app --only connect" \
       "drill followers:2379 --node app --dry-run -- true"; do
-      ends 0 $run --nodes nodes.toml $command
+      ends 0 $run ${command/ / --nodes nodes.toml }
       [ "$(grep -o '10\.0\.0\.[123]\b' <<<"$said" | sort -u | xargs)" = "${others//n/10.0.0.}" ]
     done
   done

@@ -16,7 +16,7 @@ test_only_whole_runs_write_to_the_evidence_pages() { run_pytest etcd_tables; }
 
 test_an_untested_round_gives_exit_code_3() {
   mkdir /run/records
-  jq --null-input '{versions: {}, counts: [], rounds: [
+  jq --null-input '{versions: {}, counts: [], idles: [], rounds: [
     {program: {library: "aetcd", operation: "put", variant: "fixed"}, failure: "dead-host", timeline: null}
   ]}' >/run/records/results.json
   ends 3 etcd_clients --from /run/records

@@ -31,7 +31,7 @@ test_the_next_drill_removes_the_lab_of_a_killed_drill_and_no_other() {
 
   # This drill could not kill the lab's processes.
   keeps_the_lab unshare --pid --fork --mount-proc
-  # playdead 0.5.0 creates no lock file.
+  # A stored private lab may have no lock file.
   mv "/var/lib/playdead/$lab/agent/lock" .
   keeps_the_lab
   mv lock "/var/lib/playdead/$lab/agent"

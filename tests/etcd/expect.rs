@@ -41,8 +41,8 @@ fn words(lab: &Lab, fault: &str) -> Vec<String> {
         return vec!["true".into()];
     }
     let program = program();
-    let mut words: Vec<String> = [program, "--node", &format!("{}/agent", lab.name)].map(Into::into).into();
-    words.extend(fault.split(' ').map(Into::into));
+    let mut words = vec![program.to_owned()];
+    words.extend(testkit::cli::line_with(&format!("--node {}/agent", lab.name), fault).split(' ').map(Into::into));
     words.extend(fault.ends_with("--then").then(|| format!("{program} lab kill {}/etcd1", lab.name)));
     words
 }
@@ -63,11 +63,11 @@ fn look(lab: &Lab, fault: &str) -> Vec<Observation> {
 
 /// All is healthy again.
 fn mend(lab: &Lab, fault: &str) {
-    lab.done("--node LAB/agent heal");
+    lab.done("heal --node LAB/agent");
     if fault.ends_with("--then") {
         lab.done("lab start LAB/etcd1");
     }
-    let alive = || lab.run("--node LAB/agent probe etcd1:2379 --only connect --expect alive").status.success();
+    let alive = || lab.run("probe --node LAB/agent etcd1:2379 --only connect --expect alive").status.success();
     eventually("the member is back", alive);
 }
 
@@ -106,7 +106,7 @@ fn the_exit_code_says_whether_it_is_the_kind_that_was_expected() {
         ("", "dead-process", 3),
     ] {
         let mut probe = playdead();
-        probe.args(["--node", &format!("{}/agent", lab.name), "probe", "etcd1:2379"]);
+        probe.args(["probe", "--node", &format!("{}/agent", lab.name), "etcd1:2379"]);
         if fault.is_empty() {
             // Only the probes that end with etcd's reply can have a long timeout.
             probe.args(["--only", "connect,ping", "--timeout", "60s"]);
@@ -127,8 +127,8 @@ fn run(words: &[&str]) -> std::process::Output {
 fn probes_that_cannot_tell_say_what_else_it_may_be() {
     let lab = Lab::up(1);
     let agent = format!("{}/agent", lab.name);
-    assert!(run(&["--node", &agent, "dead-host", "etcd1"]).status.success());
-    let output = run(&["--node", &agent, "probe", "etcd1:2379", "--only", "udp", "--expect", "dead-host"]);
+    assert!(run(&["dead-host", "--node", &agent, "etcd1"]).status.success());
+    let output = run(&["probe", "--node", &agent, "etcd1:2379", "--only", "udp", "--expect", "dead-host"]);
     let text = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(0), "{text}");
     assert!(

@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 use playdead::linux::netns::NetNs;
 use playdead::linux::timer;
 use serde_json::Value;
-use testkit::cli::playdead;
+use testkit::cli::{line_with, playdead};
 use testkit::labs::Lab;
 use testkit::{DEADLINE, eventually, tcp};
 
@@ -27,7 +27,7 @@ fn agent(lab: &Lab) -> NetNs {
 }
 
 fn start(lab: &Lab, line: &str) -> Child {
-    let line = format!("--json --node {}/agent flap {line} --no-require-hits", lab.name);
+    let line = line_with(&format!("--json --node {}/agent", lab.name), &format!("flap {line} --no-require-hits"));
     playdead().args(line.split(' ')).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
@@ -36,7 +36,7 @@ fn send(child: &Child, signal: Signal) {
 }
 
 fn wait_until_down(lab: &Lab) {
-    eventually("the fault is active", || lab.json("--node LAB/agent status")["faults"][0]["active"] == true);
+    eventually("the fault is active", || lab.json("status --node LAB/agent")["faults"][0]["active"] == true);
 }
 
 #[track_caller]
@@ -208,11 +208,11 @@ fn it_ends_with_its_process_with_heal_and_with_its_command() {
 
     let healed = start(&lab, long);
     active();
-    assert!(lab.done("--node LAB/agent heal --no-require-hits").starts_with("healed flap-dead-host-etcd1-"));
+    assert!(lab.done("heal --node LAB/agent --no-require-hits").starts_with("healed flap-dead-host-etcd1-"));
     gone();
     assert_eq!(document(healed)["edges"].as_array().unwrap().len(), 1);
 
-    let output = lab.run("--node LAB/agent flap dead-host etcd1 --down 1h --up 1h -- false");
+    let output = lab.run("flap dead-host --node LAB/agent etcd1 --down 1h --up 1h -- false");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     gone();
 }
@@ -236,7 +236,7 @@ fn what_was_missed_is_not_made_up_for() {
     wait_until_down(&lab);
     send(&child, Signal::SIGSTOP);
     sleep(Duration::from_millis(1500));
-    eventually("the lease has expired", || lab.json("--node LAB/agent status")["faults"][0]["active"] == false);
+    eventually("the lease has expired", || lab.json("status --node LAB/agent")["faults"][0]["active"] == false);
     send(&child, Signal::SIGCONT);
     wait_until_down(&lab);
     send(&child, Signal::SIGINT);
@@ -261,12 +261,12 @@ fn what_cannot_be_meant_is_refused() {
         "dead-host etcd1 --down 1s --up 1s --cycles 0",
         "nothing etcd1 --down 1s --up 1s",
     ] {
-        let output = lab.run(&format!("--node LAB/agent flap {line}"));
+        let output = lab.run(&format!("flap {line} --node LAB/agent"));
         assert_eq!(output.status.code(), Some(2), "{line}: {output:?}");
     }
-    let bad = lab.run("--node LAB/agent flap lossy etcd1 --down 1s --up 1s --per-connection");
+    let bad = lab.run("flap lossy --node LAB/agent etcd1 --down 1s --up 1s --per-connection");
     assert_eq!(bad.status.code(), Some(2), "{bad:?}");
-    let text = lab.done("--node LAB/agent flap rebooted etcd1 --down 1s --up 2s --cycles 1 --dry-run");
+    let text = lab.done("flap rebooted --node LAB/agent etcd1 --down 1s --up 2s --cycles 1 --dry-run");
     assert!(text.starts_with("# down at 0.000 s\n# up at 1.000 s\n"), "{text}");
     assert_eq!(lab.listed("agent"), "");
 }
@@ -274,9 +274,9 @@ fn what_cannot_be_meant_is_refused() {
 #[test]
 fn the_options_of_the_kinds_are_those_of_a_flap_too() {
     let lab = Lab::up(1);
-    let dry = |line: &str| lab.json(&format!("--node LAB/agent flap {line} --down 1s --up 2s --cycles 1 --dry-run"));
+    let dry = |line: &str| lab.json(&format!("flap {line} --node LAB/agent --down 1s --up 2s --cycles 1 --dry-run"));
     let lossy = dry("lossy etcd1 --percent 20 --per-connection --seed 7");
-    let same = lab.json("--node LAB/agent lossy etcd1 --percent 20 --per-connection --seed 7 --dry-run");
+    let same = lab.json("lossy --node LAB/agent etcd1 --percent 20 --per-connection --seed 7 --dry-run");
     assert_eq!(lossy["dry_run"][0]["detail"], same["dry_run"][0]["detail"], "{lossy}");
     assert!(lossy["dry_run"][0]["rules"].as_str().unwrap().contains("jhash"), "{lossy}");
     let edges = serde_json::json!([{ "edge": "down", "planned_ms": 0.0 }, { "edge": "up", "planned_ms": 1000.0 }]);
@@ -299,7 +299,7 @@ fn the_options_of_the_kinds_are_those_of_a_flap_too() {
 #[test]
 fn it_takes_the_place_of_what_breaks_the_same_peers() {
     let lab = Lab::up(1);
-    lab.done("--node LAB/agent dead-host etcd1 --name old");
+    lab.done("dead-host --node LAB/agent etcd1 --name old");
     let replaced = document(start(&lab, "dead-host etcd1 --down 50ms --up 50ms --cycles 2 --replace"));
     edges(&replaced, 4);
     assert_eq!(lab.listed("agent"), "");

@@ -82,10 +82,10 @@ fn isolate_the_leader(is_service: bool) {
     });
     assert!(new.term() > before.term() && new.through().len() == 2, "{}", new.0);
 
-    let status = lab.done(&format!("--nodes {file} status"));
+    let status = lab.done(&format!("status --nodes {file}"));
     assert!(ALL.iter().all(|name| status.contains(&format!("{name} blocked by "))), "{status}");
     // Whoever looks is none of the members.
-    let looked = lab.run(&format!("--nodes {file} probe --fault split"));
+    let looked = lab.run(&format!("probe --nodes {file} --fault split"));
     let said = String::from_utf8_lossy(&looked.stdout);
     assert!(looked.status.code() == Some(1) && said.contains("in one namespace; use `playdead quorum`"), "{said}");
     // The same groups again are the same partition, others are not.
@@ -93,7 +93,7 @@ fn isolate_the_leader(is_service: bool) {
     let others = lab.run(&format!("partition --nodes {file} --isolate {} --name split", new.leader().unwrap()));
     assert_eq!(others.status.code(), Some(1), "{others:?}");
 
-    lab.done(&format!("--nodes {file} heal --no-require-hits split"));
+    lab.done(&format!("heal --nodes {file} --no-require-hits split"));
     lab.until(&quorum, "whole again", |seen| seen.through() == ALL);
     assert_eq!(lab.listed("agent"), "");
 }

@@ -16,7 +16,7 @@ fn is_whole(seen: &Seen) -> bool {
 #[track_caller]
 fn heal(lab: &Lab, name: &str) {
     let nodes: Vec<_> = ALL.iter().map(|node| format!("--node LAB/{node}")).collect();
-    lab.done(&format!("{} heal --no-require-hits {name}", nodes.join(" ")));
+    lab.done(&format!("heal {} --no-require-hits {name}", nodes.join(" ")));
     assert_eq!(ALL.map(|node| lab.listed(node)), ["", "", ""], "left after heal");
 }
 
@@ -43,7 +43,7 @@ fn an_isolated_leader_is_replaced_and_comes_back_as_a_follower() {
     assert!(lab.pings(healthy, other) && lab.is_cut(old, healthy) && lab.is_cut(other, old));
 
     let nodes: Vec<_> = ALL.iter().map(|node| format!("--node LAB/{node}")).collect();
-    lab.done(&format!("{} probe --fault split --timeout 300ms", nodes.join(" ")));
+    lab.done(&format!("probe {} --fault split --timeout 300ms", nodes.join(" ")));
     heal(&lab, "split");
     let after = lab.quorum_until("whole again", is_whole);
     assert!(after.term() >= during.term());
@@ -94,7 +94,7 @@ fn a_bridge_hears_both_sides_and_one_way_only_one_side_is_deaf() {
     assert_eq!(["etcd2", "etcd3"].map(|node| lab.listed(node)), ["", ""]);
     assert!(lab.is_cut("etcd2", "etcd1") && lab.is_cut("etcd1", "etcd2") && lab.pings("etcd1", "etcd3"));
     let hits =
-        |node: &str| lab.json(&format!("--node LAB/{node} status"))["faults"][0]["hits"]["from"]["packets"].clone();
+        |node: &str| lab.json(&format!("status --node LAB/{node}"))["faults"][0]["hits"]["from"]["packets"].clone();
     assert!(hits("etcd1").as_u64() > Some(0));
     heal(&lab, "bridge");
 }
@@ -109,7 +109,7 @@ fn link_local_addresses_are_cut_too() {
     assert!(lab.pings("etcd1", &own));
     lab.done("partition --lab LAB etcd1 etcd2 --name split");
     assert!(lab.is_cut("etcd1", &own));
-    lab.done("--node LAB/etcd1 --node LAB/etcd2 heal --no-require-hits split");
+    lab.done("heal --node LAB/etcd1 --node LAB/etcd2 --no-require-hits split");
     assert!(lab.pings("etcd1", &own));
 }
 
@@ -117,13 +117,13 @@ fn link_local_addresses_are_cut_too() {
 fn nodes_need_no_check_to_be_parted_and_the_heard_one_no_place() {
     let lab = Lab::up(2);
     let nodes = lab.file("plain.toml", "nodes.a.netns = \"LAB-etcd1\"\nnodes.b.netns = \"LAB-etcd2\"\n");
-    lab.done(&format!("--nodes {nodes} partition --isolate a"));
+    lab.done(&format!("partition --nodes {nodes} --isolate a"));
     assert!(lab.is_cut("etcd1", "etcd2"));
-    lab.done(&format!("--nodes {nodes} heal --no-require-hits"));
+    lab.done(&format!("heal --nodes {nodes} --no-require-hits"));
     let nodes = lab.file("half.toml", "nodes.a.netns = \"LAB-etcd1\"\nnodes.b.addresses = [\"10.77.0.12\"]\n");
-    lab.done(&format!("--nodes {nodes} partition a b --one-way"));
+    lab.done(&format!("partition --nodes {nodes} a b --one-way"));
     assert!(lab.is_cut("etcd1", "10.77.0.12"));
-    lab.done(&format!("--nodes {nodes} heal --no-require-hits"));
+    lab.done(&format!("heal --nodes {nodes} --no-require-hits"));
 }
 
 /// Without answers to ARP the deaf side would soon not be heard either.
@@ -137,7 +137,7 @@ fn who_is_deaf_goes_on_finding_the_others() {
         let known = lab.inside("etcd1", &format!("ip neighbour show to {address}"));
         assert!(known.contains("lladdr"), "{known}");
     }
-    lab.done("--node LAB/etcd1 heal --no-require-hits deaf");
+    lab.done("heal --node LAB/etcd1 --no-require-hits deaf");
 }
 
 #[testkit::slow_test]
@@ -161,7 +161,7 @@ fn what_replaces_a_part_of_a_partition_replaces_all_of_it() {
 fn what_replaces_one_share_says_that_the_others_stay() {
     let lab = Lab::up(3);
     lab.done("partition --lab LAB etcd1 etcd2,etcd3 --name split --for 10m");
-    let replaced = lab.run("--node LAB/etcd1 dead-host 10.77.0.12 --replace --name dead");
+    let replaced = lab.run("dead-host --node LAB/etcd1 10.77.0.12 --replace --name dead");
     let said = String::from_utf8_lossy(&replaced.stderr);
     assert!(replaced.status.success() && said.contains("`playdead heal split`"), "{replaced:?}");
     assert!(!lab.listed("etcd1").contains("split") && lab.listed("etcd2").contains("split"));
@@ -174,10 +174,10 @@ fn nodes_in_one_namespace_can_be_on_one_side() {
     let nodes = [("a", "etcd1"), ("b", "etcd1"), ("c", "etcd2")];
     let nodes = nodes.map(|(name, host)| format!("[nodes.{name}]\nnetns = \"LAB-{host}\"\n")).concat();
     let file = lab.file("nodes.toml", &nodes);
-    lab.done(&format!("--nodes {file} partition a,b c --for 10m"));
+    lab.done(&format!("partition --nodes {file} a,b c --for 10m"));
     assert!(lab.is_cut("etcd1", "etcd2") && lab.pings("etcd1", "agent"));
-    lab.done("--node LAB/etcd1 --node LAB/etcd2 heal --no-require-hits");
-    let refused = lab.run(&format!("--nodes {file} partition a b,c"));
+    lab.done("heal --node LAB/etcd1 --node LAB/etcd2 --no-require-hits");
+    let refused = lab.run(&format!("partition --nodes {file} a b,c"));
     assert_eq!(refused.status.code(), Some(2), "{refused:?}");
 }
 
@@ -193,11 +193,11 @@ fn it_lasts_as_long_as_its_lease_or_its_command_and_all_or_nothing_is_written() 
     lab.done("partition --lab LAB etcd1 etcd2,etcd3 --for 1h --name leased");
     assert!(lab.is_cut("etcd1", "etcd2"));
     let nodes = "--node LAB/etcd1 --node LAB/etcd2 --node LAB/etcd3";
-    let status = lab.done(&format!("{nodes} status"));
+    let status = lab.done(&format!("status {nodes}"));
     assert!(status.contains("  kind    partition\n  peers   etcd1, etcd2, etcd3\n"), "{status}");
-    lab.done(&format!("{nodes} renew leased --for 100ms"));
+    lab.done(&format!("renew {nodes} leased --for 100ms"));
     lab.wait_until_reachable("etcd1", "etcd2");
-    lab.done(&format!("{nodes} heal --no-require-hits"));
+    lab.done(&format!("heal {nodes} --no-require-hits"));
 
     let namespace = format!("{}-etcd3", lab.name);
     let foreign = ["netns", "exec", &namespace, "nft", "add", "table", "inet", "playdead-x"];
@@ -221,8 +221,8 @@ fn what_cannot_be_meant_is_refused_before_anything_is_written() {
         ("partition --lab LAB --split ring", "needs at least 4 members"),
         ("partition --lab LAB", "required"),
         ("partition --lab LAB etcd1 agent --split halves", "cannot be used with"),
-        ("--node LAB/agent partition --lab LAB etcd1 agent", "use --node NODE --inside"),
-        (&format!("--nodes {file} partition a b"), "shares a network namespace"),
+        ("partition --node LAB/agent --lab LAB etcd1 agent", "use --node NODE --inside"),
+        (&format!("partition --nodes {file} a b"), "shares a network namespace"),
     ] {
         let output = lab.run(line);
         let error = String::from_utf8_lossy(&output.stderr);
@@ -244,7 +244,7 @@ fn only_the_nodes_that_it_is_about_have_to_be_there() {
         "[nodes.a]\nnetns = \"LAB-etcd1\"\ncheck = \"etcd\"\n[nodes.b]\nnetns = \"LAB-etcd2\"\ncheck = \"etcd\"\n\
          [nodes.gone]\nnetns = \"LAB-gone\"\n[nodes.dead]\nnetns = \"LAB-dead\"\ncheck = \"etcd\"\n",
     );
-    let output = lab.run(&format!("--nodes {file} partition a b --name split"));
+    let output = lab.run(&format!("partition --nodes {file} a b --name split"));
     let (said, noted) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && said.contains("in 2 namespaces"), "{output:?}");
     assert!(
@@ -253,11 +253,11 @@ fn only_the_nodes_that_it_is_about_have_to_be_there() {
         "{noted}"
     );
     assert!(lab.is_cut("etcd1", "etcd2"));
-    lab.done("--node LAB/etcd1 --node LAB/etcd2 heal --no-require-hits split");
+    lab.done("heal --node LAB/etcd1 --node LAB/etcd2 --no-require-hits split");
     for (line, missing) in
         [("a gone", "node gone: "), ("--isolate a", "node dead: "), ("--split halves", "node dead: ")]
     {
-        let output = lab.run(&format!("--nodes {file} partition {line}"));
+        let output = lab.run(&format!("partition --nodes {file} {line}"));
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(1) && said.contains(missing), "{line}: {said}");
     }
@@ -271,13 +271,13 @@ fn a_node_of_a_file_is_a_peer_of_every_kind_by_its_name() {
         "[nodes.db]\naddresses = [\"10.77.0.11\"]\n[nodes.me]\nnode = \"LAB/etcd1\"\n[nodes.client]\nnode = \"LAB/agent\"\n",
     );
     let on = format!("--nodes {file} --node client");
-    let made = lab.json(&format!("{on} dead-host db --name x"));
+    let made = lab.json(&format!("dead-host {on} db --name x"));
     assert_eq!(made["faults"][0]["peers"][0]["name"], "db", "{made}");
-    lab.done(&format!("{on} probe db:2379 --only connect --timeout 300ms --expect dead-host"));
-    lab.done(&format!("{on} probe db --fault x --timeout 300ms"));
-    lab.done(&format!("{on} heal --no-require-hits x"));
-    lab.done(&format!("{on} flap dead-process me:2379 --up 20ms --down 20ms --cycles 1 --no-require-hits"));
-    let unknown = lab.run(&format!("--nodes {file} --node nobody dead-host db"));
+    lab.done(&format!("probe {on} db:2379 --only connect --timeout 300ms --expect dead-host"));
+    lab.done(&format!("probe {on} db --fault x --timeout 300ms"));
+    lab.done(&format!("heal {on} --no-require-hits x"));
+    lab.done(&format!("flap dead-process {on} me:2379 --up 20ms --down 20ms --cycles 1 --no-require-hits"));
+    let unknown = lab.run(&format!("dead-host --nodes {file} --node nobody db"));
     assert_eq!(unknown.status.code(), Some(2), "{unknown:?}");
 }
 
@@ -305,10 +305,10 @@ fn a_partition_can_come_and_go_and_is_one_entry_of_status() {
     assert!(missed < 3 && said.contains(&format!(" was active {} time", 3 - missed)), "{output:?}");
     assert_eq!((lab.listed("etcd1"), lab.listed("agent")), (String::new(), String::new()));
     lab.done("partition etcd1 agent --lab LAB --name split");
-    let status = lab.done("--node LAB/etcd1 --node LAB/agent status");
+    let status = lab.done("status --node LAB/etcd1 --node LAB/agent");
     assert_eq!(status.lines().filter(|line| line.contains("split")).count(), 1, "{status}");
     assert!(status.contains(" partition\n"), "{status}");
-    lab.done("--node LAB/etcd1 --node LAB/agent heal --no-require-hits split");
+    lab.done("heal --node LAB/etcd1 --node LAB/agent --no-require-hits split");
 }
 
 /// Nobody would be cut by an address that is another's, or nobody's.
@@ -318,7 +318,7 @@ fn an_address_that_a_node_does_not_have_is_refused() {
     let place = |addresses: &str| format!("[nodes.a]\nnetns = \"LAB-etcd1\"\naddresses = [{addresses}]\n");
     let other = "[nodes.b]\nnode = \"LAB/agent\"\n";
     let file = lab.file("wrong.toml", &(place("\"10.77.0.11\", \"10.77.0.12\"") + other));
-    let output = lab.run(&format!("--nodes {file} partition a b --for 10m"));
+    let output = lab.run(&format!("partition --nodes {file} a b --for 10m"));
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!((output.status.code(), said.lines().count()), (Some(2), 1), "{said}");
     assert!(
@@ -326,6 +326,6 @@ fn an_address_that_a_node_does_not_have_is_refused() {
         "{said}"
     );
     let file = lab.file("right.toml", &(place("\"10.77.0.11\"") + other));
-    lab.done(&format!("--nodes {file} partition a b --for 10m"));
+    lab.done(&format!("partition --nodes {file} a b --for 10m"));
     assert!(lab.is_cut("agent", "etcd1"));
 }

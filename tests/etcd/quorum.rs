@@ -42,8 +42,8 @@ fn wrong_usage_gives_2_and_a_place_is_asked_from_once() {
         (lab.file("none.toml", "[nodes]\n"), lab.file("client.toml", "[nodes.a]\nnode = \"LAB/agent\"\n"));
     for (line, says) in [
         ("quorum --lab LAB --from nope", "unknown node \"nope\"; nodes: agent, etcd1"),
-        (&format!("--nodes {none} quorum"), "no node has a health check"),
-        (&format!("--nodes {client} quorum"), "no node has a health check"),
+        (&format!("quorum --nodes {none}"), "no node has a health check"),
+        (&format!("quorum --nodes {client}"), "no node has a health check"),
     ] {
         let output = lab.run(line);
         let said = String::from_utf8_lossy(&output.stderr);
@@ -61,7 +61,7 @@ fn a_member_whose_process_is_dead_is_no_quorum_of_one() {
     let text = lab.done("quorum --lab LAB");
     assert!(text.contains("no: reaches 0 of 0, is itself down or a non-voter"), "{text}");
     let file = lab.file("nodes.toml", "[nodes.a]\nnode = \"LAB/etcd1\"\ncheck.command = \"true\"\n");
-    let text = lab.done(&format!("--nodes {file} quorum"));
+    let text = lab.done(&format!("quorum --nodes {file}"));
     assert!(text.contains("unknown: the node has no client-port"), "{text}");
 }
 
@@ -88,7 +88,7 @@ fn a_machine_that_is_cut_off_lives_for_itself_and_is_gone_for_the_others() {
 #[test]
 fn a_live_cluster_is_asked_from_one_place_by_its_own_member_list() {
     let lab = Lab::up(1);
-    let seen = Seen(lab.json("--node LAB/agent quorum etcd://etcd1:2379 --timeout 60s"));
+    let seen = Seen(lab.json("quorum --node LAB/agent etcd://etcd1:2379 --timeout 60s"));
     let place = format!("{}-agent", lab.name);
     let view = seen.view("etcd1", Some(&place));
     assert_eq!((&view["quorum"]["answer"], &view["leader"]), (&"yes".into(), &"etcd1".into()));
@@ -107,7 +107,7 @@ fn nodes_of_a_file_are_places_and_may_be_checked_by_anything() {
          command = { netns = \"LAB-etcd1\", check.command = \"ping -c1 $PLAYDEAD_NODE-$PLAYDEAD_ADDRESS; ping -c1 etcd1\" }\n\
          client = { node = \"LAB/agent\" }\n",
     );
-    let seen = Seen(lab.json(&format!("--nodes {file} quorum --from client --timeout 60s")));
+    let seen = Seen(lab.json(&format!("quorum --nodes {file} --from client --timeout 60s")));
     for (member, live, quorum) in [
         ("lab", "yes", "yes"),
         ("http", "yes", "yes"),
@@ -125,12 +125,12 @@ fn nodes_of_a_file_are_places_and_may_be_checked_by_anything() {
         "[nodes]\nclient.node = \"LAB/agent\"\n\
          slow = { netns = \"LAB-etcd1\", check.command = \"sleep 3600 & sleep 3600\" }\n",
     );
-    let seen = Seen(lab.json(&format!("--nodes {slow} quorum --from client --timeout 1s")));
+    let seen = Seen(lab.json(&format!("quorum --nodes {slow} --from client --timeout 1s")));
     let view = seen.view("slow", Some("client"));
     assert_eq!((&view["live"]["answer"], &view["quorum"]["answer"]), (&"unknown".into(), &"no".into()));
 
     // The name of a node is a place for every verb.
-    let text = lab.done(&format!("--nodes {file} --node http dead-host 192.0.2.1 --for 10s"));
+    let text = lab.done(&format!("dead-host --nodes {file} --node http 192.0.2.1 --for 10s"));
     assert!(text.contains(&format!("in {}-etcd1 for 10.0 s", lab.name)), "{text}");
     assert!(lab.listed("etcd1").contains("192.0.2.1"));
 }
@@ -139,8 +139,8 @@ fn nodes_of_a_file_are_places_and_may_be_checked_by_anything() {
 fn a_wrong_file_is_told_with_file_line_and_field() {
     let lab = Lab { name: format!("c{}-none", std::process::id()) };
     let file = lab.file("wrong.toml", "[nodes.a]\nnetns = \"x\"\nclient-port = 99999\n");
-    for verb in ["quorum", "--node a status"] {
-        let output = lab.run(&format!("--nodes {file} {verb}"));
+    for verb in ["quorum", "status --node a"] {
+        let output = lab.run(&format!("{verb} --nodes {file}"));
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{error}");
         assert!(error.contains(&format!("{file}:3: nodes.a.client-port: ")), "{error}");
@@ -174,7 +174,7 @@ fn without_room_for_threads_it_says_so_in_a_line() {
     std::fs::write(&nodes, (0..40).map(node).collect::<String>()).unwrap();
     let mut command = std::process::Command::new("sh");
     // Two stacks of 64 MiB fit. What is left is enough for all else that a thread needs: without that Rust aborts.
-    command.args(["-c", "ulimit -v 160000; exec \"$0\" --nodes \"$1\" quorum", program()]);
+    command.args(["-c", "ulimit -v 160000; exec \"$0\" quorum --nodes \"$1\"", program()]);
     command.env("RUST_MIN_STACK", (64 << 20).to_string()).env("MALLOC_ARENA_MAX", "1");
     let output = command.arg(&nodes).output().unwrap();
     std::fs::remove_file(&nodes).unwrap();

@@ -459,7 +459,7 @@ fn a_signal_in_the_middle_of_a_look_or_a_command_is_no_result_of_it() {
 #[test]
 fn a_lab_is_repaired_before_the_run() {
     let lab = Lab::up(1);
-    lab.done("--node LAB/agent dead-host 192.0.2.1");
+    lab.done("dead-host --node LAB/agent 192.0.2.1");
     lab.done("lab pause --lab LAB etcd1");
     lab.done("lab unplug --lab LAB agent");
     let text = "[[steps]]\nwait = { quorum = \"all\", from = \"agent\", within = \"60s\" }";

@@ -17,7 +17,7 @@ test_observations_become_the_table() {
 test_a_round_without_a_verdict_gives_exit_code_3() {
   mkdir -p records/traefik-defaults
   echo '{}' >records/versions.json
-  echo '{"dead-host": {"runs": [{"result": "untested"}], "real": null}}' >records/traefik-defaults/results.json
+  echo '{"dead-host": {"runs": [{"result": "untested"}], "real": []}}' >records/traefik-defaults/results.json
   ends 3 etcd_services --from records
   says '| dead-host | **untested** |' 'traefik-defaults, dead-host: untested'
 }

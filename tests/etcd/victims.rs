@@ -24,7 +24,7 @@ fn an_etcd_follower_that_seems_dead_gets_none_of_the_later_writes() {
             put(&number.to_string());
         }
         assert_eq!(own(), "before", "written on its own machine: {on_its_machine}");
-        lab.done("--node LAB/etcd1 --node LAB/etcd2 --node LAB/etcd3 heal --no-require-hits");
+        lab.done("heal --node LAB/etcd1 --node LAB/etcd2 --node LAB/etcd3 --no-require-hits");
         eventually("it catches up", || own() == "19");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use testkit::cli::{playdead, stdout_of, words};
+use testkit::cli::{playdead, stdout_of, with_options, words};
 
 use crate::places::{Rig, Vantage};
 
@@ -28,7 +28,7 @@ impl Level {
         if self == Self::Fallback && Self::from_environment() == Self::Full {
             command.env(KERNEL_LACKS, "all");
         }
-        command.args(["--netns", &rig.segment.name(vantage.at())]).args(words(line));
+        command.args(with_options(&["--netns", &rig.segment.name(vantage.at())], words(line)));
         command
     }
 

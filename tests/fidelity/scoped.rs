@@ -54,7 +54,7 @@ struct Sweep(String);
 
 impl Drop for Sweep {
     fn drop(&mut self) {
-        let _ = playdead().args(["--netns", &self.0, "heal", "--no-require-hits"]).output();
+        let _ = playdead().args(["heal", "--netns", &self.0, "--no-require-hits"]).output();
     }
 }
 

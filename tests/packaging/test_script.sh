@@ -5,7 +5,7 @@ PATH=${1%/*}:$PATH
 unset "${!NEXTEST@}" "${!__NEXTEST@}" "${!CARGO@}"
 export CARGO_HOME=/run/cargo
 
-mkdir -p /run/clone/{scripts,src} /run/clone/tests/{compat,etcd,fidelity,kernel,services,timing}
+mkdir -p /run/clone/{scripts,src} /run/clone/tests/{etcd,fidelity,kernel,services,stored,timing}
 cd /run/clone || exit
 cp -r "$REPOSITORY"/{.ci,.config} .
 cp -r "$REPOSITORY"/scripts/{isolate,test,testing} scripts
@@ -14,7 +14,7 @@ for script in lint provision test-fresh etcd_services/install; do echo '#!/bin/s
 chmod +x scripts/* scripts/etcd_services/install
 printf '[package]\nname = "playdead"\nedition = "2024"\n' >Cargo.toml
 echo 'fn main() {}' >src/main.rs
-touch src/lib.rs tests/{compat,etcd,fidelity,kernel,services,timing}/main.rs
+touch src/lib.rs tests/{etcd,fidelity,kernel,services,stored,timing}/main.rs
 cargo generate-lockfile --offline
 
 # set_runnable N: makes the machine seem to have that many runnable threads.

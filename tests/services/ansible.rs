@@ -74,7 +74,7 @@ fn the_playbook_cuts_three_hosts_at_one_instant_and_the_lease_heals() {
     for (from, to) in [("b", "c"), ("c", "b"), ("x", "a"), ("x", "b")] {
         assert!(hosts.connects(from, to).is_ok(), "{from} {to}");
     }
-    let status = hosts.done("x", &format!("--nodes {} status", hosts.nodes("")));
+    let status = hosts.done("x", &format!("status --nodes {}", hosts.nodes("")));
     assert!(status.contains("  kind    partition\n") && count_faults(&status) == 1, "{status}");
     eventually("the lease has ended", || hosts.connects("a", "b").is_ok() && hosts.connects("c", "a").is_ok());
 }
@@ -83,7 +83,7 @@ fn the_playbook_cuts_three_hosts_at_one_instant_and_the_lease_heals() {
 fn if_one_host_refuses_or_fails_nothing_is_left_on_the_others() {
     let hosts = Hosts::up();
     let at_c = format!("--netns {}", hosts.ns("c"));
-    hosts.done("x", &format!("{at_c} dead-host 10.97.0.9 --name partition"));
+    hosts.done("x", &format!("dead-host {at_c} 10.97.0.9 --name partition"));
     let (code, said) = run(&hosts, &partition());
     assert!(code != 0 && said.contains("a different fault named partition"), "{said}");
     assert!(!said.contains(INJECT_TASK), "{said}");
@@ -91,10 +91,21 @@ fn if_one_host_refuses_or_fails_nothing_is_left_on_the_others() {
 
     hosts.heal(&["c"]);
     let playdead = program();
-    hosts.pretend("c", &format!("case \"$*\" in *--dry-run | *status*) exec {playdead} \"$@\" ;; esac\nexit 1\n"));
+    hosts.pretend(
+        "c",
+        &format!("case \"$*\" in *--dry-run | *status* | --version) exec {playdead} \"$@\" ;; esac\nexit 1\n"),
+    );
     let (code, said) = run(&hosts, &partition());
     assert!(code != 0 && said.contains("the partition was healed on the others"), "{said}");
     assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""], "{said}");
+}
+
+#[testkit::extra_test]
+fn a_host_below_the_minimum_version_is_refused() {
+    let hosts = Hosts::up();
+    hosts.pretend("a", "echo playdead 0.7.99\n");
+    let (code, said) = run(&hosts, &format!("ansible etcd1 {MODULE} -a state=healed"));
+    assert!(code != 0 && said.contains("playdead 0.7.99 is too old for this Ansible module"), "{said}");
 }
 
 #[testkit::extra_test]
@@ -157,7 +168,7 @@ fn empty_or_ignored_options_never_widen_a_fault_or_a_heal() {
     let command = "ansible-playbook -vvv -i inventory.ini -M ../playdead/clients/ansible/library playbook.yml";
     let (code, output) = run(&hosts, command);
     assert!(code == 0 && output.contains("proto has no effect") && !output.contains("s3cret"), "{output}");
-    let status = hosts.done("x", &format!("--netns {} status", hosts.ns("a")));
+    let status = hosts.done("x", &format!("status --netns {}", hosts.ns("a")));
     assert!(status.contains("10.97.0.9:27017, 10.97.0.10:27017") && count_faults(&status) == 1, "{status}");
 }
 

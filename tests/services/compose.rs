@@ -134,7 +134,7 @@ fn a_target_without_a_peer_fails_itself(project: &Project) {
     project.machine.done("test ! -e /run/own/ran");
     let place = project.faults()[0]["place"].as_str().unwrap().to_owned();
     project.ends(&format!("status --{place}"), 0, &["dead-host-db-"]);
-    project.ends("heal --no-require-hits --all", 0, &["still active in container db", "--container db`"]);
+    project.ends("heal --no-require-hits", 0, &["still active in container db", "--container db`"]);
     project.ends("heal --no-require-hits --everywhere", 0, &["in container db"]);
     project.assert_connection("client", "db", "open");
 

@@ -16,7 +16,7 @@ use playdead::fault::symptoms::signature::Expect;
 use playdead::linux::netns::NetNs;
 use playdead::probe::{Observation, Options, Outcome, Probe, Watch};
 use serde_json::Value;
-use testkit::cli::program;
+use testkit::cli::{line_with, program};
 use testkit::eventually;
 use testkit::net::view::{assert_alike, assert_met};
 
@@ -88,8 +88,8 @@ impl Served {
     }
 
     fn fault(&self, place: &str, line: &str) -> Views {
-        let views = self.watch(|| drop(self.machine.playdead(&format!("{place} {line}"))));
-        self.machine.playdead(&format!("{place} heal --no-require-hits"));
+        let views = self.watch(|| drop(self.machine.playdead(&format!("{line} {place}"))));
+        self.machine.playdead(&format!("heal {place} --no-require-hits"));
         self.wait();
         views
     }
@@ -175,7 +175,7 @@ fn a_dead_published_port_spares_another_container_with_the_same_inner_port() {
 
 /// What each member sees from its own place.
 fn own_views(machine: &Machine, nodes: &str) -> Vec<Value> {
-    let seen: Value = serde_json::from_str(&machine.playdead(&format!("--nodes {nodes} --json quorum"))).unwrap();
+    let seen: Value = serde_json::from_str(&machine.playdead(&format!("quorum --nodes {nodes} --json"))).unwrap();
     seen["views"].as_array().unwrap().iter().filter(|view| view["from"].is_null()).cloned().collect()
 }
 
@@ -205,20 +205,20 @@ fn a_cluster_of_containers_is_cut_by_name(engine: &str) {
     }
 
     // By a name that only the engine's name server knows.
-    let made = machine.playdead("--container agent dead-host etcd2");
+    let made = machine.playdead("dead-host --container agent etcd2");
     assert!(made.contains(&at[1].ip().to_string()), "{made}");
     let probe = |at: SocketAddr, kind: &str| {
         let timeout = if kind == "alive" { "60s" } else { "500ms" };
-        machine.playdead(&format!("--container agent probe {at} --only connect --timeout {timeout} --expect {kind}"));
+        machine.playdead(&format!("probe --container agent {at} --only connect --timeout {timeout} --expect {kind}"));
     };
     probe(at[1], "dead-host");
     probe(at[0], "alive");
-    machine.playdead("--container agent heal --no-require-hits");
+    machine.playdead("heal --container agent --no-require-hits");
     probe(at[1], "alive");
     let client = "--inside -- etcdctl --endpoints etcd2:2379,etcd3:2379 --command-timeout 60s";
     // A put may finish before etcdctl has dialled etcd2.
-    machine.playdead(&format!("--container agent dead-host etcd2 --require-hits {client} lock held sleep 1"));
-    let said = machine.playdead(&format!("--container agent dead-host etcd2 {client} put k v"));
+    machine.playdead(&format!("dead-host --container agent etcd2 --require-hits {client} lock held sleep 1"));
+    let said = machine.playdead(&format!("dead-host --container agent etcd2 {client} put k v"));
     assert!(said.contains("OK"), "{said}");
 
     let node = |name| format!("nodes.{name} = {{ container = \"{name}\", check = \"etcd\" }}\n");
@@ -227,11 +227,11 @@ fn a_cluster_of_containers_is_cut_by_name(engine: &str) {
     let whole = serde_json::json!({ "etcd1": well, "etcd2": well, "etcd3": well });
     let alone = serde_json::json!({ "etcd1": cut, "etcd2": well, "etcd3": well });
     until("whole", &whole, || own_views(&machine, &file));
-    machine.playdead(&format!("--nodes {file} partition --isolate etcd1 --name split"));
+    machine.playdead(&format!("partition --nodes {file} --isolate etcd1 --name split"));
     until("etcd1 without a quorum", &alone, || own_views(&machine, &file));
     for name in ["etcd1", "etcd2", "etcd3"] {
-        assert!(machine.playdead(&format!("--container {name} status")).contains("split"));
-        machine.playdead(&format!("--container {name} heal --no-require-hits split"));
+        assert!(machine.playdead(&format!("status --container {name}")).contains("split"));
+        machine.playdead(&format!("heal --container {name} --no-require-hits split"));
     }
     until("whole again", &whole, || own_views(&machine, &file));
     a_compose_project_is_a_cluster(&machine);
@@ -245,7 +245,7 @@ fn a_compose_project_is_a_cluster(machine: &Machine) {
     let seen = machine.playdead(&format!("quorum --compose {project} --wait 30s"));
     assert!(seen.contains("quorum through member1, member2, member3"), "{seen}");
     machine.playdead(&format!("partition --isolate member2 --compose {project} --name split"));
-    assert!(machine.playdead("--container etcd2 status").contains("split"));
+    assert!(machine.playdead("status --container etcd2").contains("split"));
     machine.playdead(&format!("heal --no-require-hits --compose {project}"));
     machine.refuses("quorum --compose /run", 1, &["no running services found for a Docker Compose project in /run"]);
 }
@@ -268,29 +268,29 @@ fn a_container_is_called_by_its_name_or_id_and_whatever_is_unclear_is_told() {
         machine.start(engine, engine, "--network pdtest", "sleep infinity");
         let id = machine.done(&format!("{engine} inspect --format {{{{.Id}}}} both"));
         for known in [engine, &id, &id[..12]] {
-            machine.playdead(&format!("--container {known} dead-host 192.0.2.1 --name x"));
-            machine.playdead(&format!("--container {known} heal --no-require-hits x"));
+            machine.playdead(&format!("dead-host --container {known} 192.0.2.1 --name x"));
+            machine.playdead(&format!("heal --container {known} --no-require-hits x"));
         }
         a_restarted_container_has_no_fault(&machine, engine);
         let whole = format!("{engine}-whole");
         machine.start(engine, &whole, "--network host", "sleep infinity");
-        let fault = format!("--container {whole} dead-host 192.0.2.1 --name x");
+        let fault = format!("dead-host --container {whole} 192.0.2.1 --name x");
         machine.refuses(&fault, 2, &["uses the host network", "--allow-host-network"]);
         machine.playdead(&format!("{fault} --allow-host-network"));
-        machine.playdead(&format!("--container {whole} heal --no-require-hits x"));
+        machine.playdead(&format!("heal --container {whole} --no-require-hits x"));
     }
-    machine.refuses("--container both status", 1, &["is ambiguous", "use the ID", "(docker)", "(podman)"]);
+    machine.refuses("status --container both", 1, &["is ambiguous", "use the ID", "(docker)", "(podman)"]);
     machine.done("podman stop -t 0 both");
-    machine.playdead("--container both status");
+    machine.playdead("status --container both");
     machine.done("docker stop -t 0 both");
-    machine.refuses("--container both status", 1, &["\"both\" is not running"]);
-    machine.refuses("--container=-x status", 1, &["no running container named \"-x\"", "docker: ", "podman: "]);
-    machine.refuses("--container both\" status", 1, &["no running container"]);
-    machine.refuses("--container ../both status", 1, &["no running container"]);
+    machine.refuses("status --container both", 1, &["\"both\" is not running"]);
+    machine.refuses("status --container=-x", 1, &["no running container named \"-x\"", "docker: ", "podman: "]);
+    machine.refuses("status --container both\"", 1, &["no running container"]);
+    machine.refuses("status --container ../both", 1, &["no running container"]);
 
     // The same engine, asked from a machine on which the process of that number is another or none. What podman makes
     // of its own accord is for nobody to see.
-    let script = "mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /var/lib; exec \"$0\" --container docker status";
+    let script = "mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /var/lib; exec \"$0\" status --container docker";
     let output = Command::new("nsenter")
         .arg(format!("--net=/proc/{}/ns/net", machine.first()))
         .args(["unshare", "--mount", "sh", "-c", script, program()])
@@ -305,7 +305,7 @@ fn a_container_is_called_by_its_name_or_id_and_whatever_is_unclear_is_told() {
     );
     let output = machine
         .command("env")
-        .args(["DOCKER_HOST=tcp://127.0.0.1:1", program(), "--container", "docker", "status"])
+        .args(["DOCKER_HOST=tcp://127.0.0.1:1", program(), "status", "--container", "docker"])
         .output()
         .unwrap();
     assert_refused("no engine there", &output, 1, &["Cannot connect", "tcp://127.0.0.1:1"]);
@@ -328,8 +328,8 @@ fn a_container_name_is_not_confused_with_the_id_of_another() {
             assert!(ended.status.success() && said.contains("has stopped") && !said.contains("restarted"), "{ended:?}");
         }
         // Without a container of that name, the prefix selects the ID.
-        machine.playdead(&format!("--container {name} dead-host 192.0.2.1 --name by-prefix"));
-        assert!(machine.playdead(&format!("--container {engine} status")).contains("by-prefix"));
+        machine.playdead(&format!("dead-host --container {name} 192.0.2.1 --name by-prefix"));
+        assert!(machine.playdead(&format!("status --container {engine}")).contains("by-prefix"));
     }
 }
 
@@ -337,26 +337,26 @@ fn a_container_name_is_not_confused_with_the_id_of_another() {
 fn hold_fault(machine: &Machine, name: &str) -> Child {
     let held = machine
         .command(program())
-        .args(["--container", name, "dead-host", "192.0.2.2", "--name", "held", "--no-require-hits", "--", "cat"])
+        .args(["dead-host", "--container", name, "192.0.2.2", "--name", "held", "--no-require-hits", "--", "cat"])
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    eventually("the held fault is active", || machine.playdead(&format!("--container {name} status")).contains("held"));
+    eventually("the held fault is active", || machine.playdead(&format!("status --container {name}")).contains("held"));
     held
 }
 
 /// Its new network has none; the old one's is gone, and so is what held it once it is told to end.
 fn a_restarted_container_has_no_fault(machine: &Machine, name: &str) {
-    machine.playdead(&format!("--container {name} dead-host 192.0.2.1 --name leased --for 10m"));
+    machine.playdead(&format!("dead-host --container {name} 192.0.2.1 --name leased --for 10m"));
     let held = hold_fault(machine, name);
-    let status = || machine.playdead(&format!("--container {name} status"));
+    let status = || machine.playdead(&format!("status --container {name}"));
     assert!(status().contains("leased"), "{}", status());
     machine.done(&format!("{name} restart -t 0 {name}"));
     assert_eq!(status(), "nothing is active");
-    machine.refuses(&format!("--container {name} renew leased --for 1m"), 1, &["leased"]);
-    let healed = machine.playdead(&format!("--container {name} heal --no-require-hits leased held"));
+    machine.refuses(&format!("renew --container {name} leased --for 1m"), 1, &["leased"]);
+    let healed = machine.playdead(&format!("heal --container {name} --no-require-hits leased held"));
     assert_eq!(healed, "");
     let ended = held.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr);
@@ -374,7 +374,7 @@ fn a_rootless_container_is_its_users_and_what_is_missing_is_told() {
     let started = as_user(run);
     assert!(started.status.success(), "{started:?}");
 
-    let fault = |container: &str| format!("{playdead} --container {container} dead-host 192.0.2.1 --name x");
+    let fault = |container: &str| format!("{playdead} dead-host --container {container} 192.0.2.1 --name x");
     for container in ["mine", "roots"] {
         let with_prefix = format!("run `sudo {}`", fault(container));
         assert_refused(container, &as_user(&fault(container)), 4, &["`podman unshare`", &with_prefix]);
@@ -404,8 +404,10 @@ fn a_rootless_container_is_its_users_and_what_is_missing_is_told() {
     let seen = String::from_utf8_lossy(&inside.stdout);
     assert!(seen.starts_with("user\n") && seen.contains(" mine"), "{inside:?}");
 
-    machine.refuses("--container mine status", 1, &["\"mine\"", "rootless"]);
-    let by_sudo = |line: &str| machine.done(&format!("{} --container mine {line}", machine.playdead_under_sudo()));
+    machine.refuses("status --container mine", 1, &["\"mine\"", "rootless"]);
+    let by_sudo = |line: &str| {
+        machine.done(&format!("{} {}", machine.playdead_under_sudo(), line_with("--container mine", line)))
+    };
     assert!(by_sudo("status").contains("dead-host"));
     by_sudo("heal --no-require-hits x");
     assert_eq!(by_sudo("status"), "nothing is active");

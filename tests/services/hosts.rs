@@ -11,7 +11,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use testkit::cli::program;
+use testkit::cli::{line_with, program};
 use testkit::eventually;
 
 use crate::rig::hosts::{Hosts, ip, stderr_of};
@@ -24,7 +24,7 @@ fn a_partition_cuts_three_hosts_at_one_instant_and_heals_by_itself() {
     let _listening = hosts.listen(&THREE);
     let nodes = hosts.nodes("");
     assert!(hosts.connects("a", "b").is_ok() && hosts.connects("c", "a").is_ok());
-    let made = hosts.json("x", &format!("--nodes {nodes} partition a b,c --name split --for 20s"));
+    let made = hosts.json("x", &format!("partition --nodes {nodes} a b,c --name split --for 20s"));
     for (from, to) in [("a", "b"), ("b", "a"), ("a", "c"), ("c", "a")] {
         assert!(hosts.is_cut(from, to), "{from} {to}");
     }
@@ -47,12 +47,12 @@ fn what_replaces_a_part_of_a_partition_replaces_all_of_it_on_other_hosts_too() {
     let hosts = Hosts::up();
     let _listening = hosts.listen(&THREE);
     let nodes = hosts.nodes("");
-    hosts.done("x", &format!("--nodes {nodes} partition a b,c --for 60s"));
-    hosts.done("x", &format!("--nodes {nodes} partition b a,c --for 60s --replace"));
+    hosts.done("x", &format!("partition --nodes {nodes} a b,c --for 60s"));
+    hosts.done("x", &format!("partition --nodes {nodes} b a,c --for 60s --replace"));
     assert!(hosts.connects("a", "c").is_ok() && hosts.connects("c", "a").is_ok());
     assert!(hosts.is_cut("b", "c") && hosts.is_cut("a", "b"));
     // A host that hears everybody now has nothing left.
-    hosts.done("x", &format!("--nodes {nodes} partition a b --one-way --for 60s --replace"));
+    hosts.done("x", &format!("partition --nodes {nodes} a b --one-way --for 60s --replace"));
     assert!(hosts.connects("b", "c").is_ok() && hosts.is_cut("a", "b"));
 }
 
@@ -66,7 +66,7 @@ fn nodes_of_one_namespace_have_one_fault_and_cannot_be_parted() {
     };
     let text = node("a", "a", "10.97.0.1") + &node("b", "b", "10.97.0.2") + &node("c", "c", "10.97.0.3");
     let nodes = hosts.write("twins.toml", &(text + &node("twin", "a", "10.97.0.11")));
-    let line = |line: &str| format!("--nodes {nodes} {line} --for 60s");
+    let line = |line: &str| format!("{line} --nodes {nodes} --for 60s");
     for parted in ["partition a twin,b", "partition a,twin b,twin c"] {
         let output = hosts.run("x", &line(parted));
         let said = stderr_of(&output);
@@ -76,7 +76,7 @@ fn nodes_of_one_namespace_have_one_fault_and_cannot_be_parted() {
     assert_eq!(made["faults"].as_array().unwrap().len(), 2, "{made}");
     assert!(hosts.is_cut("a", "b") && hosts.is_cut("b", "a"));
     hosts.heal(&["a", "b"]);
-    let made = hosts.json("x", &line("--node a --node twin dead-host 10.97.0.3 --name gone"));
+    let made = hosts.json("x", &line("dead-host --node a --node twin 10.97.0.3 --name gone"));
     assert_eq!(made["faults"].as_array().unwrap().len(), 1, "{made}");
     assert!(hosts.is_cut("a", "c"));
 }
@@ -86,7 +86,7 @@ fn a_controller_that_is_cut_off_says_so_and_the_lease_heals() {
     let hosts = Hosts::up();
     let _listening = hosts.listen(&THREE);
     let nodes = hosts.nodes(&format!("[nodes.x]\nnetns = \"{}\"\n", hosts.ns("x")));
-    let output = hosts.run("x", &format!("--nodes {nodes} partition x,a b,c --for 20s --allow-lockout"));
+    let output = hosts.run("x", &format!("partition --nodes {nodes} x,a b,c --for 20s --allow-lockout"));
     let (said, text) = (stderr_of(&output), String::from_utf8_lossy(&output.stdout).into_owned());
     assert_eq!(output.status.code(), Some(0), "{said}");
     // One that is a moment earlier than this host may still be heard.
@@ -106,7 +106,7 @@ fn whoever_cannot_take_part_is_named_and_nothing_changes_anywhere() {
     let more = "[nodes.gone]\nvia = \"ssh -F CONFIG gone\"\naddresses = [\"10.97.0.8\"]\n\
                 [nodes.plain]\nvia = \"ssh -F CONFIG plain@b\"\naddresses = [\"10.97.0.7\"]\n";
     let nodes = hosts.nodes(more);
-    let line = |groups: &str| format!("--nodes {nodes} partition {groups} --for 20s");
+    let line = |groups: &str| format!("partition --nodes {nodes} {groups} --for 20s");
 
     let output = hosts.run("x", &line("a b,gone"));
     let said = stderr_of(&output);
@@ -130,7 +130,7 @@ fn an_address_that_a_host_does_not_have_is_refused() {
         format!("[nodes.{name}]\nvia = \"ssh -F CONFIG root@{name}\"\naddresses = [\"{address}\"]\n")
     };
     let nodes = hosts.write("wrong.toml", &(node("a", "10.97.0.1") + &node("b", "10.97.0.3")));
-    let output = hosts.run("x", &format!("--nodes {nodes} partition a b --for 20s"));
+    let output = hosts.run("x", &format!("partition --nodes {nodes} a b --for 20s"));
     let said = stderr_of(&output);
     assert_eq!(output.status.code(), Some(2), "{said}");
     assert!(
@@ -145,7 +145,7 @@ fn killed_before_the_instant_or_after_it_nothing_is_left_but_leases() {
     let hosts = Hosts::up();
     let _listening = hosts.listen(&THREE);
     let nodes = hosts.nodes("");
-    let line = format!("--nodes {nodes} partition a b,c --for 4s");
+    let line = format!("partition --nodes {nodes} a b,c --for 4s");
     // Before the first part is compiled, somewhere in between, and about when it is active.
     for after in [100, 400, 700, 1000] {
         let controller = hosts.start("x", &line);
@@ -155,7 +155,7 @@ fn killed_before_the_instant_or_after_it_nothing_is_left_but_leases() {
         hosts.wait_for_parts();
         eventually("the lease has ended", || hosts.connects("a", "b").is_ok() && hosts.connects("c", "a").is_ok());
         for host in THREE {
-            let status = hosts.json("x", &format!("--netns {} status", hosts.ns(host)));
+            let status = hosts.json("x", &format!("status --netns {}", hosts.ns(host)));
             assert!(status["faults"].as_array().unwrap().iter().all(|fault| fault["left_ms"].is_u64()), "{status}");
         }
     }
@@ -166,8 +166,8 @@ fn a_login_that_hangs_is_given_up_and_ends_with_who_waits_for_it() {
     let hosts = Hosts::up();
     hosts.hang("b");
     let nodes = hosts.nodes("");
-    let lines = ["--node b status", "--node b heal", "--node a --node b dead-host 10.97.0.9 --for 9s"];
-    let waiting = lines.map(|line| hosts.start("x", &format!("--nodes {nodes} {line}")));
+    let lines = ["status --node b", "heal --node b", "dead-host --node a --node b 10.97.0.9 --for 9s"];
+    let waiting = lines.map(|line| hosts.start("x", &format!("{line} --nodes {nodes}")));
     for (line, waiting) in lines.iter().zip(waiting) {
         let output = waiting.ends();
         let said = stderr_of(&output);
@@ -179,9 +179,9 @@ fn a_login_that_hangs_is_given_up_and_ends_with_who_waits_for_it() {
     let nodes = hosts.write("checked.toml", &text.concat());
     for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGKILL] {
         for line in
-            ["--node b status", "partition a b --for 9s", "partition --isolate a --for 9s", "quorum --timeout 9s"]
+            ["status --node b", "partition a b --for 9s", "partition --isolate a --for 9s", "quorum --timeout 9s"]
         {
-            let waiting = hosts.start("x", &format!("--nodes {nodes} {line}"));
+            let waiting = hosts.start("x", &format!("{line} --nodes {nodes}"));
             eventually(&format!("`{line}` starts ssh"), || hosts.has_ssh("x"));
             let output = waiting.end(signal);
             assert_eq!(output.status.signal(), Some(signal as i32), "{line}: {output:?}");
@@ -196,9 +196,9 @@ fn a_playdead_that_hangs_on_a_host_is_given_up_and_holds_up_no_other() {
     let hosts = Hosts::up();
     hosts.pretend("a", "exec sleep 4326\n");
     let nodes = hosts.nodes("");
-    hosts.done("x", &format!("--nodes {nodes} --node c dead-host 10.97.0.9 --for 5m"));
-    let verbs = ["--node a --node c status", "--node a --node c heal --wait 1s", "--node a --node c renew x --for 1m"];
-    for (line, waiting) in verbs.map(|line| (line, hosts.start("x", &format!("--nodes {nodes} {line}")))) {
+    hosts.done("x", &format!("dead-host --nodes {nodes} --node c 10.97.0.9 --for 5m"));
+    let verbs = ["status --node a --node c", "heal --node a --node c --wait 1s", "renew --node a --node c x --for 1m"];
+    for (line, waiting) in verbs.map(|line| (line, hosts.start("x", &format!("{line} --nodes {nodes}")))) {
         let output = waiting.ends();
         let said = stderr_of(&output);
         assert_eq!(output.status.code(), Some(1), "{line}: {said}");
@@ -214,9 +214,9 @@ fn a_result_that_cannot_be_written_leaves_nothing_in_force() {
     for line in [
         "partition a b,c --for 60s",
         "--json partition a b --for 60s",
-        "--node a --node b dead-host 10.97.0.9 --for 60s",
+        "dead-host --node a --node b 10.97.0.9 --for 60s",
     ] {
-        let mut command = hosts.playdead("x", &format!("--nodes {nodes} {line}"));
+        let mut command = hosts.playdead("x", &format!("{line} --nodes {nodes}"));
         let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
         let output = command.stdout(full).output().unwrap();
         let said = stderr_of(&output);
@@ -232,13 +232,12 @@ fn what_a_host_prints_does_nothing_to_a_terminal() {
     let nodes = hosts.nodes("");
     hosts.pretend(
         "a",
-        r#"read -r hello
-        printf '%s\n' '{"ok":{"protocol":5,"version":"x","addresses":[],"namespace":"x","partitions":[]}}'
+        &r#"for greeting in capabilities hello; do read -r request; echo "$request" | PLAYDEAD session; done
         read -r ask
         printf '%s\n' '{"ok":{"text":"","document":{"healed":[{"name":"x","place":"a\u001b[31mb"}]},"notes":["c\u001b[31md"],"code":0}}'
-        "#,
+        "#.replace("PLAYDEAD", program()),
     );
-    let output = hosts.run("x", &format!("--nodes {nodes} --node a heal --no-require-hits"));
+    let output = hosts.run("x", &format!("heal --nodes {nodes} --node a --no-require-hits"));
     assert!(output.status.success(), "{output:?}");
     let [said, noted] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
     assert_eq!((&*said, &*noted), ("healed x in a\u{fffd}[31mb\n", "playdead: note: a: c\u{fffd}[31md\n"));
@@ -248,7 +247,7 @@ fn what_a_host_prints_does_nothing_to_a_terminal() {
 fn interrupted_it_heals_what_it_reaches() {
     let hosts = Hosts::up();
     let nodes = hosts.nodes("");
-    let line = format!("--nodes {nodes} partition a b,c --for 60s");
+    let line = format!("partition --nodes {nodes} a b,c --for 60s");
     for after in [200, 500, 800] {
         let controller = hosts.start("x", &line);
         std::thread::sleep(Duration::from_millis(after));
@@ -273,13 +272,13 @@ fn a_user_with_sudo_takes_part_and_an_address_that_all_have_is_nobodys() {
     hosts.share_address("172.17.0.1");
     let more = "[nodes.able]\nvia = \"ssh -F CONFIG able@b\"\n";
     let nodes = hosts.nodes(more);
-    let made = hosts.json("x", &format!("--nodes {nodes} partition a able --for 60s --name split"));
+    let made = hosts.json("x", &format!("partition --nodes {nodes} a able --for 60s --name split"));
     let peers = |index: usize| -> Vec<&str> {
         let all = made["faults"][index]["peers"].as_array().unwrap().iter().map(|peer| peer["peer"].as_str().unwrap());
         all.map(|peer| if peer.starts_with("fe80:") { "link-local" } else { peer }).collect()
     };
     assert_eq!([peers(0), peers(1)], [["10.97.0.2", "link-local"], ["10.97.0.1", "link-local"]], "{made}");
-    assert!(hosts.done("x", &format!("--nodes {nodes} --node able heal --no-require-hits")).contains("healed split"));
+    assert!(hosts.done("x", &format!("heal --nodes {nodes} --node able --no-require-hits")).contains("healed split"));
     assert_eq!(hosts.listed("b"), "");
     hosts.heal(&THREE);
 }
@@ -289,12 +288,12 @@ fn a_user_with_sudo_takes_part_and_an_address_that_all_have_is_nobodys() {
 fn a_controller_needs_no_rights() {
     let hosts = Hosts::up();
     let nodes = hosts.nodes_for_nobody();
-    let line = format!("--nodes {nodes} partition a b,c --for 60s");
+    let line = format!("partition --nodes {nodes} a b,c --for 60s");
     let output = hosts.run_as_nobody("x", &line);
     assert!(output.status.success(), "{output:?}");
     assert!(THREE.iter().all(|host| !hosts.listed(host).is_empty()));
     let output =
-        hosts.run_as_nobody("x", &format!("--nodes {nodes} --node a --node b --node c heal --no-require-hits"));
+        hosts.run_as_nobody("x", &format!("heal --nodes {nodes} --node a --node b --node c --no-require-hits"));
     assert!(output.status.success(), "{output:?}");
     assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""]);
 }
@@ -308,12 +307,12 @@ fn what_needs_a_lease_or_cannot_be_parted_is_wrong_usage() {
         ("partition a twin --for 9s", "share a network namespace"),
         ("partition a nobody --for 9s", "unknown node \"nobody\""),
     ] {
-        let output = hosts.run("x", &format!("--nodes {nodes} {line}"));
+        let output = hosts.run("x", &format!("{line} --nodes {nodes}"));
         let said = stderr_of(&output);
         assert_eq!(output.status.code(), Some(2), "{line}: {said}");
         assert!(said.contains(what), "{line}: {said}");
     }
-    let dry = hosts.done("x", &format!("--nodes {nodes} partition a b --for 9s --dry-run"));
+    let dry = hosts.done("x", &format!("partition --nodes {nodes} a b --for 9s --dry-run"));
     assert!(
         dry.starts_with("# Connectivity (row") && dry.contains(" in a\ntable") && dry.contains("10.97.0.2"),
         "{dry}"
@@ -326,7 +325,7 @@ fn verbs_are_done_on_the_hosts_of_their_nodes() {
     let hosts = Hosts::up();
     let _listening = hosts.listen(&THREE);
     let nodes = hosts.nodes("");
-    let at = |line: &str| format!("--nodes {nodes} --node a --node b {line}");
+    let at = |line: &str| line_with(&format!("--nodes {nodes} --node a --node b"), line);
     let made = hosts.json("x", &at("dead-host 10.97.0.3 --name gone --for 60s"));
     assert_eq!([0, 1].map(|index| made["faults"][index]["place"].as_str()), [Some("a"), Some("b")], "{made}");
     assert!(hosts.is_cut("a", "c") && hosts.is_cut("b", "c"));
@@ -336,11 +335,11 @@ fn verbs_are_done_on_the_hosts_of_their_nodes() {
     assert!(status["faults"][0]["hits"]["to"]["packets"].as_u64() > Some(0), "{status}");
 
     let probe = |node: &str, expect: &str| {
-        hosts.run("x", &format!("--nodes {nodes} --node {node} probe 10.97.0.3:7000 --only connect --expect {expect}"))
+        hosts.run("x", &format!("probe --nodes {nodes} --node {node} 10.97.0.3:7000 --only connect --expect {expect}"))
     };
     // Also while the connections above have just asked for the neighbour.
     assert_eq!(probe("a", "dead-host").status.code(), Some(0));
-    let line = format!("--nodes {nodes} --node a probe 10.97.0.3:7000 --only connect --expect dead-host");
+    let line = format!("probe --nodes {nodes} --node a 10.97.0.3:7000 --only connect --expect dead-host");
     assert_eq!(hosts.json("x", &line)["verdict"]["met"], true);
     let verified = hosts.json("x", &at("probe --fault gone"));
     let as_expected = [0, 1].map(|index| verified["faults"][index]["as_expected"].as_bool());
@@ -369,7 +368,7 @@ fn verbs_are_done_on_the_hosts_of_their_nodes() {
         ("flap dead-host 10.97.0.3 --up 1s --down 1s", 2, "flapping is not supported on a remote node"),
         ("probe 10.97.0.3:7000 -- true", 2, "-- COMMAND is not supported on a remote node"),
         ("probe 10.97.0.3:7000", 2, "needs exactly one target"),
-        ("--netns x status", 2, "combined only with --node"),
+        ("status --netns x", 2, "combined only with --node"),
         ("renew nothing --for 9s", 1, "no fault named nothing"),
         ("renew nothing", 2, "--for"),
     ] {
@@ -384,11 +383,11 @@ fn verbs_are_done_on_the_hosts_of_their_nodes() {
 fn a_partition_between_hosts_is_one_entry_and_each_side_is_judged() {
     let hosts = Hosts::up();
     let nodes = hosts.nodes("");
-    hosts.done("x", &format!("--nodes {nodes} partition a b,c --for 60s --name split"));
-    let status = hosts.done("x", &format!("--nodes {nodes} status"));
+    hosts.done("x", &format!("partition --nodes {nodes} a b,c --for 60s --name split"));
+    let status = hosts.done("x", &format!("status --nodes {nodes}"));
     assert_eq!(status.lines().filter(|line| line.contains("split")).count(), 1, "{status}");
     assert!(status.contains("a, b, c") && status.contains("  kind    partition\n"), "{status}");
-    let judged = hosts.json("x", &format!("--nodes {nodes} probe --timeout 500ms"));
+    let judged = hosts.json("x", &format!("probe --nodes {nodes} --timeout 500ms"));
     let judged: Vec<_> = judged["faults"].as_array().unwrap().iter().map(|fault| &fault["as_expected"]).collect();
     assert_eq!(judged, [true, true, true]);
     hosts.heal(&THREE);
@@ -398,24 +397,24 @@ fn a_partition_between_hosts_is_one_entry_and_each_side_is_judged() {
 fn a_host_that_has_no_share_of_what_is_healed_does_not_say_so() {
     let hosts = Hosts::up();
     let nodes = hosts.nodes("");
-    for line in ["partition a b --name split", "--node c dead-host 10.97.0.9"] {
-        hosts.done("x", &format!("--nodes {nodes} {line} --for 60s"));
+    for line in ["partition a b --name split", "dead-host --node c 10.97.0.9"] {
+        hosts.done("x", &format!("{line} --nodes {nodes} --for 60s"));
     }
     let heal = |what: &str| {
-        let output = hosts.run("x", &format!("--nodes {nodes} heal --no-require-hits {what}"));
+        let output = hosts.run("x", &format!("heal --nodes {nodes} --no-require-hits {what}"));
         (output.status.code(), stderr_of(&output), String::from_utf8_lossy(&output.stdout).lines().count())
     };
     let mistyped = "playdead: note: no fault named splat, but other faults are active; see `playdead status`\n";
     assert_eq!(heal("splat"), (Some(3), mistyped.into(), 0));
     assert_eq!(heal("split 10.97.0.9"), (Some(0), String::new(), 3));
-    assert_eq!(hosts.done("x", &format!("--nodes {nodes} heal --no-require-hits")), "nothing to heal\n");
+    assert_eq!(hosts.done("x", &format!("heal --nodes {nodes} --no-require-hits")), "nothing to heal\n");
 }
 
 #[test]
 fn what_a_script_reads_is_not_read_by_the_session() {
     let hosts = Hosts::up();
     let nodes = hosts.nodes("");
-    let script = format!("{} --nodes {nodes} --node a status >&2; cat", program());
+    let script = format!("{} status --nodes {nodes} --node a >&2; cat", program());
     let mut command = Command::new("ip");
     command.args(["netns", "exec", &hosts.ns("x"), "sh", "-c", &script]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut script = command.spawn().unwrap();
@@ -430,7 +429,7 @@ fn the_leader_of_a_cluster_on_three_hosts_is_found_and_isolated() {
     let text: String =
         THREE.map(|host| format!("[nodes.{host}]\nvia = \"ssh -F CONFIG {host}\"\ncheck = \"etcd\"\n")).concat();
     let nodes = hosts.write("cluster.toml", &text);
-    let quorum = || hosts.json("x", &format!("--nodes {nodes} quorum"));
+    let quorum = || hosts.json("x", &format!("quorum --nodes {nodes}"));
     let until = |what: &str, so: &dyn Fn(&serde_json::Value) -> bool| {
         eventually(what, || {
             let seen = quorum();
@@ -443,12 +442,12 @@ fn the_leader_of_a_cluster_on_three_hosts_is_found_and_isolated() {
     let whole =
         until("whole", &|seen| through(seen) == 3 && seen["quorum"]["leader"].is_string() && reached(seen) == Some(2));
     let old = whole["quorum"]["leader"].as_str().unwrap().to_owned();
-    hosts.done("x", &format!("--nodes {nodes} partition --isolate leader --for 10m --name alone"));
+    hosts.done("x", &format!("partition --nodes {nodes} --isolate leader --for 10m --name alone"));
     let during = until("another leader", &|seen| through(seen) == 2 && seen["quorum"]["leader"] != old.as_str());
     let alone = during["views"].as_array().unwrap().iter().find(|view| view["member"] == old.as_str()).unwrap();
     assert_eq!((&alone["live"]["answer"], &alone["able"]["able"]), (&"yes".into(), &false.into()), "{during}");
     let all = "--node a --node b --node c";
-    assert_eq!(hosts.done("x", &format!("--nodes {nodes} {all} heal --no-require-hits alone")).lines().count(), 3);
+    assert_eq!(hosts.done("x", &format!("heal --nodes {nodes} {all} --no-require-hits alone")).lines().count(), 3);
     until("whole again", &|seen| through(seen) == 3);
 }
 
@@ -471,7 +470,7 @@ const CONNECT: &str = "bash -c '</dev/tcp/10.97.0.3/7000'";
 fn a_scenario_is_played_on_other_hosts() {
     let hosts = Hosts::up();
     let _listening = hosts.listen(&THREE);
-    hosts.done("x", &format!("--netns {} dead-host 192.0.2.1 --name before", hosts.ns("a")));
+    hosts.done("x", &format!("dead-host --netns {} 192.0.2.1 --name before", hosts.ns("a")));
     let steps = format!(
         "
 [[steps]]
@@ -509,7 +508,7 @@ expect = {{ command = \"timeout 1 {CONNECT}\", node = \"b\", exit = 124 }}
     let played = hosts.run("x", &format!("run {file} --out {record}"));
     assert!(played.status.success(), "{} {}", String::from_utf8_lossy(&played.stdout), stderr_of(&played));
     assert_ne!(hosts.listed("a"), "", "the other job's fault is gone");
-    hosts.done("x", &format!("--netns {} heal before --no-require-hits", hosts.ns("a")));
+    hosts.done("x", &format!("heal --netns {} before --no-require-hits", hosts.ns("a")));
     assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""]);
     assert!(!std::path::Path::new(&hosts.path("dead")).exists(), "not started again");
     assert!(!hosts.has_process("b", "sleep 4321"), "left in the background");
@@ -527,7 +526,7 @@ fn a_scenario_that_is_interrupted_heals_on_other_hosts() {
     let controller = hosts.start("x", &format!("run {}", scenario(&hosts, steps)));
     eventually("the last step runs", || hosts.has_process("b", "sleep 4323"));
     let kinds: [Vec<String>; 3] = THREE.map(|host| {
-        let status = hosts.json("x", &format!("--netns {} status", hosts.ns(host)));
+        let status = hosts.json("x", &format!("status --netns {}", hosts.ns(host)));
         status["faults"].as_array().unwrap().iter().map(|fault| fault["kind"].as_str().unwrap().to_owned()).collect()
     });
     assert_eq!(kinds.map(|kinds| kinds.join(" ")), ["lossy", "dead-host", ""]);

@@ -12,7 +12,7 @@ const PARTITION: &str = "partition a b,c --for 5m";
 const HEALTHY: &str = "session";
 const KILLED_WHILE_PREPARING: &str = r#"session | { sed -u '/"rules"/Q'; kill -9 0; }"#;
 const KILLED_BEFORE_THE_COMMIT: &str = r#"{ sed -u '/"commit"/Q'; kill -9 0; } | session"#;
-const KILLED_AFTER_THE_COMMIT: &str = r#"session | { sed -u '/"at-ns"/Q'; kill -9 0; }"#;
+const KILLED_AFTER_THE_COMMIT: &str = r#"session | { sed -u '/"at_ns"/Q'; kill -9 0; }"#;
 /// The session outlives its sshd process, and commits on schedule.
 const DISCONNECTED_BEFORE_THE_COMMIT: &str = r#"{ sed -u '/"commit"/q'; kill -9 $PPID; } | session"#;
 /// The connection stays open, but the session never receives the commit.
@@ -27,7 +27,7 @@ fn failed_injection(hosts: &Hosts, fault: &str, first_login: &str, later_logins:
          if rm {marker} 2>/dev/null; then {first_login}; else {later_logins}; fi\n"
     );
     hosts.pretend("b", &script);
-    let output = hosts.run("x", &format!("--nodes {} {fault}", hosts.nodes("")));
+    let output = hosts.run("x", &format!("{fault} --nodes {}", hosts.nodes("")));
     let stderr = stderr_of(&output);
     assert_eq!(output.status.code(), Some(1), "{first_login}: {stderr}");
     assert!(stderr.contains("b: "), "{first_login}: {stderr}");
@@ -57,7 +57,7 @@ fn a_killed_session_leaves_no_rules_on_any_host() {
 fn the_rollback_waits_for_the_commit_of_a_disconnected_session() {
     let hosts = Hosts::up();
     let stderr =
-        failed_injection(&hosts, "--node b dead-host 10.97.0.9 --for 5m", DISCONNECTED_BEFORE_THE_COMMIT, HEALTHY);
+        failed_injection(&hosts, "dead-host --node b 10.97.0.9 --for 5m", DISCONNECTED_BEFORE_THE_COMMIT, HEALTHY);
     assert_eq!(hosts_with_rules(&hosts), [""; 0], "{stderr}");
     assert!(stderr.ends_with("rolled back on b\n"), "{stderr}");
 }

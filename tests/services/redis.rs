@@ -45,9 +45,9 @@ fn the_primary_of_a_redis_replica_that_seems_dead_notices_at_once() {
     let replica = Redis::start(&lab, "agent", &["--replicaof", "10.77.0.11", "6379"]);
     for place in ["agent", "etcd1"] {
         replicas(1);
-        lab.done(&format!("--node LAB/{place} dead-process agent:6379"));
+        lab.done(&format!("dead-process --node LAB/{place} agent:6379"));
         replicas(0);
-        lab.done(&format!("--node LAB/{place} heal --no-require-hits"));
+        lab.done(&format!("heal --node LAB/{place} --no-require-hits"));
     }
     replicas(1);
     drop(replica);

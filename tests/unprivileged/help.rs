@@ -173,7 +173,7 @@ fn short_help_says_where_commands_run_and_where_scenarios_are() {
 fn usage_errors_point_to_the_help_of_the_subcommand() {
     for (arguments, command) in [
         ("dead-host", "playdead dead-host"),
-        ("--node status deadhost --bogus", "playdead dead-host"),
+        ("--json dead-host --node status --bogus", "playdead dead-host"),
         ("flap lossy --percent 200", "playdead lossy"),
         ("lab --lab down up --etcd 0", "playdead lab up"),
         ("lab bogus", "playdead lab"),

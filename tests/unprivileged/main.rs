@@ -6,4 +6,5 @@ mod help;
 mod layers;
 mod manual;
 mod plain_cargo_test;
+mod protocol;
 mod suggestions;

@@ -20,7 +20,7 @@ fn error(arguments: &str, input: &str) -> String {
 fn the_words_of_other_tools_lead_to_ours() {
     for (arguments, suggestion) in [
         ("stop db", "`playdead dead-process db1:5432`"),
-        ("--container db kill", "`playdead dead-process db1:5432`"),
+        ("kill --container db", "`playdead dead-process db1:5432`"),
         ("REJECT", "`playdead dead-process db1:5432`"),
         ("pause", "`playdead hung-process "),
         ("dead db", "`playdead dead-host "),
@@ -61,7 +61,7 @@ fn the_words_of_other_tools_lead_to_ours() {
 }
 
 #[test]
-fn only_close_spellings_are_suggested() {
+fn similar_spellings_are_suggested_if_they_are_visible_and_allowed() {
     for (arguments, expected) in [
         ("stauts", Some("status")),
         ("dead_host db", Some("dead-host")),
@@ -72,7 +72,7 @@ fn only_close_spellings_are_suggested() {
         ("status --contianer db", Some("--container")),
         ("dead-host db --dry", Some("--dry-run")),
         ("store", Some("storm")),
-        ("still", None),
+        ("bogus", None),
         ("gaurd", None),
         ("flap stauts", None),
         ("status --latency 1s", None),
@@ -81,6 +81,22 @@ fn only_close_spellings_are_suggested() {
         let error = error(arguments, "");
         let suggested = error.split_once("did you mean ").and_then(|(_, rest)| rest.split('?').next());
         assert!(suggested == expected && !error.contains("use `"), "{arguments}: {error}");
+    }
+}
+
+#[test]
+fn deleted_spellings_name_their_replacement() {
+    for (arguments, advice) in [
+        ("verify db", "`playdead probe --fault "),
+        ("undo", "`playdead heal`"),
+        ("ls", "`playdead status`"),
+        ("deadhost db", "did you mean dead-host?"),
+        ("--netns a status", "put the subcommand or kind before its options"),
+        ("flap --up 1s --down 1s dead-host db", "put the subcommand or kind before its options"),
+        ("--jsno status", "did you mean --json?"),
+    ] {
+        let error = error(arguments, "");
+        assert!(error.contains(advice), "{arguments}: {error}");
     }
 }
 

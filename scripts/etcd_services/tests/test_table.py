@@ -131,11 +131,6 @@ def test_a_resumed_run_lists_each_version_once(tmp_path):
     assert results.load(tmp_path).versions == {"etcd": "3.5; 3.6", "vault": "2"}
 
 
-def test_records_with_one_real_run_still_load(tmp_path):
-    (tmp_path / "results.json").write_text('{"dead-host": {"runs": [], "real": {"result": "failed"}}}')
-    assert results.load_row(tmp_path) == {"dead-host": Cell([], [Run("failed")])}
-
-
 def test_a_contradiction_is_shown_even_if_a_later_run_agrees():
     row = {"dead-host": Cell([PASSED], [FAILED, PASSED]), "election": Cell([FAILED], [PASSED])}
     text = page.render_details(Results(rows={TRAEFIK: row}))

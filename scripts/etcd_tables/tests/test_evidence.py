@@ -21,7 +21,6 @@ FAKES = {
     "bin/cargo": CARGO,
     "bin/unshare": "",
     "scripts/provision": "",
-    "scripts/build-old-release": "",
     "tests/survivors/compare": """echo '"fake survivors"'; [ "$FAIL" != survivors ]""",
 }
 

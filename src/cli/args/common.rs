@@ -1,6 +1,5 @@
 //! Options that several subcommands share.
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -75,19 +74,6 @@ impl PlaceArgs {
             .map(TargetSelector::Namespace)
             .chain(self.node.iter().cloned().map(TargetSelector::Node))
             .collect()
-    }
-}
-
-// Release 08086de accepted the target options with every subcommand, and ignored them where they did not apply.
-#[derive(Debug, Args)]
-pub(crate) struct IgnoredTargets {
-    #[arg(long = "netns", aliases = ["pid", "container", "node", "nodes"], global = true, hide = true)]
-    ignored_targets: Vec<OsString>,
-}
-
-impl IgnoredTargets {
-    pub(crate) fn are_given(&self) -> bool {
-        !self.ignored_targets.is_empty()
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Arg, Args, ValueEnum};
+use strum::IntoEnumIterator;
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::drill_lab::{DrillLabArgs, ETCD};
@@ -354,13 +355,13 @@ fn kind_names() -> Trimmed<PossibleValuesParser> {
             names.push(PossibleValue::new(plan.name).help(plan.help));
         }
     }
-    names.extend(PairFailure::ALL.map(|failure| PossibleValue::new(failure.name()).help(failure.help())));
+    names.extend(PairFailure::iter().map(|failure| PossibleValue::new(failure.name()).help(failure.help())));
     Trimmed(names.into())
 }
 
 fn kinds_long_help() -> String {
     let rounds: Vec<_> = Plan::all(true).iter().map(|plan| format!("  {:19}{}", plan.name, plan.help)).collect();
-    let pair_rounds = PairFailure::ALL.map(|failure| format!("  {:19}{}", failure.name(), failure.help()));
+    let pair_rounds: Vec<_> = PairFailure::iter().map(|pair| format!("  {:19}{}", pair.name(), pair.help())).collect();
     format!("{KINDS_HELP}.\n\n{KINDS_DETAILS}\n{}\n\n{PAIR_KINDS}\n{}", rounds.join("\n"), pair_rounds.join("\n"))
 }
 
@@ -426,7 +427,7 @@ impl DrillArgs {
             return Err(Usage(format!("{} runs two copies, so it needs --leads", failure.name())));
         }
 
-        let mut rounds = if self.kinds.is_empty() { PairFailure::ALL.into() } else { Vec::new() };
+        let mut rounds = if self.kinds.is_empty() { PairFailure::iter().collect() } else { Vec::new() };
         for failure in self.kinds.iter().filter_map(|name| PairFailure::named(name)) {
             if !rounds.contains(&failure) {
                 rounds.push(failure);

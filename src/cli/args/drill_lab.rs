@@ -10,8 +10,7 @@ use crate::error::Usage;
 
 pub(super) const ETCD: &str = "Loss of etcd";
 
-// clap waives `requires = "etcd"` if a peer is given, because a peer conflicts with `--etcd`. Released
-// command lines may have `--etcd-binary` beside a peer.
+// clap waives `requires = "etcd"` if a peer is given, because a peer conflicts with `--etcd`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DrillLabArgs {
     /// Let the service reach this port of the host, or LOCAL:HOST:PORT.
@@ -26,6 +25,7 @@ pub(crate) struct DrillLabArgs {
     pub(crate) forward: Vec<Forward>,
     /// etcd executable for the private cluster [default: system etcd].
     #[arg(long, value_name = "PATH", requires = "etcd", help_heading = ETCD, hide_short_help = true)]
+    #[arg(conflicts_with = "peers")]
     etcd_binary: Option<PathBuf>,
     /// Make the private cluster require TLS and a client certificate.
     ///

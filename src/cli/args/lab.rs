@@ -16,8 +16,6 @@ pub(crate) struct LabArgs {
     /// If only one lab exists, subcommands other than up and down use it by default.
     #[arg(long, global = true, value_name = "NAME", value_parser = lab_name, display_order = 899)]
     pub(crate) lab: Option<String>,
-    #[command(flatten)]
-    pub(super) ignored: super::common::IgnoredTargets,
     #[command(subcommand)]
     pub(crate) verb: LabVerb,
 }

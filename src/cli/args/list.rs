@@ -61,7 +61,7 @@ impl<P: TypedValueParser> TypedValueParser for Trimmed<P> {
 /// Rejects a list that ends in a comma, so that `$A,$B` with an unset variable does not silently lose an entry.
 pub(crate) fn reject_trailing_comma(matches: &ArgMatches) -> Result<(), Error> {
     let Some((_, matches)) = matches.subcommand() else { return Ok(()) };
-    for id in ["peers", "peer", "names", "endpoints", "with", "except", "connects_to", "only"] {
+    for id in ["peers", "names", "endpoints", "with", "except", "connects_to", "only"] {
         let last = matches.try_get_raw(id).ok().flatten().and_then(|mut values| values.next_back());
         if last.is_some_and(|last| last.to_string_lossy().trim_end().ends_with(',')) {
             return Err(Error::raw(

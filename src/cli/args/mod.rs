@@ -14,7 +14,6 @@ mod groups;
 mod hits;
 mod kube;
 mod lab;
-mod legacy;
 mod list;
 mod long_help;
 pub(super) mod parse;
@@ -40,7 +39,7 @@ use clap::{Args, Parser, Subcommand};
 use jiff::Timestamp;
 
 use self::check::CheckArgs;
-use self::common::{IgnoredTargets, moment};
+use self::common::moment;
 use self::fault::{DeadHostArgs, RebootedArgs};
 use self::kube::KubeArgs;
 use self::list::{List, ListParser};
@@ -116,7 +115,6 @@ pub(crate) enum Verb {
     /// connections hang until they time out.
     ///
     /// A fault on a whole gateway (no port, every protocol) also stops the traffic that the gateway forwards.
-    #[command(alias = "deadhost")]
     #[command(after_help = "Examples:
   playdead dead-host 10.0.0.12 -- ./test
   playdead dead-host db1 --container client --for 30s")]
@@ -234,7 +232,6 @@ Examples:
     ///
     /// Even with that option, it exits with 3 if a given peer is still affected by a fault, or if a name matches no
     /// fault while others are active.
-    #[command(alias = "undo")]
     #[command(after_help = "Examples:
   playdead heal outage
   playdead heal 10.0.0.12 --container client
@@ -251,7 +248,6 @@ Examples:
     ///
     /// STALE means that a node's address changed or that some nodes lost their partition rules, usually after a
     /// restart. Heal a stale fault and inject it again.
-    #[command(aliases = ["list", "ls"])]
     #[command(after_help = "Examples:
   playdead status
   playdead status --watch --container client")]
@@ -265,7 +261,6 @@ Examples:
     /// 1 if a check is inconclusive. For slow faults, it checks only the minimum round-trip time.
     ///
     /// The kernel rate-limits ICMP errors, so a probe that misses an expected error is retried after 6 seconds.
-    #[command(alias = "verify")]
     #[command(after_help = "Examples:
   playdead probe 10.0.0.12:2379 --expect dead-host
   sudo playdead probe db1:5432 -- systemctl stop postgresql")]
@@ -398,8 +393,6 @@ Examples:
         /// Fault kind or drill failure to describe.
         #[arg(value_name = "KIND", value_parser = explained_kinds())]
         kind: String,
-        #[command(flatten)]
-        ignored: IgnoredTargets,
     },
     /// Generate man pages or shell completions.
     #[command(after_help = "Examples:
@@ -408,8 +401,6 @@ Examples:
     Generate {
         #[command(subcommand)]
         what: Generate,
-        #[command(flatten)]
-        ignored: IgnoredTargets,
     },
 }
 
@@ -508,15 +499,6 @@ impl Verb {
         peers.iter().chain(&filters).filter(|peer| !matches!(peer.host, Host::Net(_))).cloned().collect()
     }
 
-    pub(crate) fn has_ignored_targets(&self) -> bool {
-        match self {
-            Self::Lab(LabArgs { ignored, .. }) | Self::Explain { ignored, .. } | Self::Generate { ignored, .. } => {
-                ignored.are_given()
-            }
-            _ => false,
-        }
-    }
-
     pub(crate) fn tls(&self) -> Option<&TlsArgs> {
         Some(match self {
             Self::Probe(args) => &args.tls,
@@ -541,7 +523,7 @@ pub(crate) struct HealArgs {
     /// Fault names or peers to heal [default: all faults].
     ///
     /// A peer selects the faults that affect only that peer.
-    #[arg(value_name = "NAME|PEER", conflicts_with = "all", value_parser = ListParser(parse_names_or_peers))]
+    #[arg(value_name = "NAME|PEER", value_parser = ListParser(parse_names_or_peers))]
     pub(crate) names: Vec<List<String>>,
     /// Heal faults in every network namespace on this host.
     ///
@@ -556,9 +538,6 @@ pub(crate) struct HealArgs {
     /// Timeout for a process to release its fault.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(crate) wait: Duration,
-    /// Heal all faults (the default).
-    #[arg(long, hide_short_help = true)]
-    pub(crate) all: bool,
     /// Wait until this time before healing.
     ///
     /// Use an RFC 3339 timestamp such as 2026-12-31T23:59:00Z. Hosts with synchronized clocks that are given the same

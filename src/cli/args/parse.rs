@@ -9,13 +9,12 @@ use clap::{Arg, Command, CommandFactory, FromArgMatches};
 
 use super::groups::with_grouped_help;
 use super::suggest::Mistake;
-use super::{Cli, legacy, long_help, reject_trailing_comma, separator};
+use super::{Cli, long_help, reject_trailing_comma, separator};
 use crate::cli::out;
 use crate::error::invisible_character;
 
 pub(in crate::cli) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
-    let mut arguments = move_subcommand_first(arguments.into_iter().collect());
-    legacy::rewrite_verify(&mut arguments);
+    let arguments = move_subcommand_first(arguments.into_iter().collect());
     let mut matches = with_grouped_help(Cli::command()).try_get_matches_from(arguments)?;
     reject_trailing_comma(&matches)?;
     let cli = Cli::from_arg_matches_mut(&mut matches)?;
@@ -26,31 +25,21 @@ pub(in crate::cli) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Re
     Ok(cli)
 }
 
-/// Moves the subcommand ahead of any options that precede it, where clap would reject them. Also rewrites `flap KIND`
-/// as `KIND --flap`, and `help flap KIND` as `help KIND`.
+/// Rewrites `flap KIND` as `KIND --flap`, and `help flap KIND` as `help KIND`. The subcommand also moves ahead of the
+/// global options.
 fn move_subcommand_first(mut args: Vec<OsString>) -> Vec<OsString> {
     if matches!(&args[..], [_, help, flap, _] if help == "help" && flap == "flap") {
         args.remove(2);
     }
 
-    let mut command = 1;
-    while let Some(arg) = args.get(command).and_then(|arg| arg.to_str()) {
-        let (name, has_value) = arg.split_once('=').map_or((arg, false), |(name, _)| (name, true));
-        command += match name {
-            "--json" | "-v" | "--verbose" | "--strict" => 1,
-            "--netns" | "--pid" | "--container" | "--pod" | "--node" | "--nodes" | "--compose" | "--kube"
-            | "--check" | "--seed" => 2 - usize::from(has_value),
-            "flap" if args.get(command + 1).is_some_and(|next| next != "-h" && next != "--help") => {
-                args[command] = "--flap".into();
-                command = legacy::next_positional(&args, command + 1).unwrap_or(command + 1);
-                break;
-            }
-            _ => break,
-        };
+    let is_global = |arg: &OsString| ["--json", "-v", "--verbose", "--strict"].iter().any(|global| arg == global);
+    let Some(mut command) = (1..args.len()).find(|index| !is_global(&args[*index])) else { return args };
+    let is_option = |arg: &OsString| arg.as_encoded_bytes().starts_with(b"-");
+    if args[command] == "flap" && args.get(command + 1).is_some_and(|kind| !is_option(kind)) {
+        args[command] = "--flap".into();
+        command += 1;
     }
-    if command < args.len() {
-        args[1..=command].rotate_right(1);
-    }
+    args[1..=command].rotate_right(1);
     args
 }
 

@@ -67,9 +67,6 @@ pub(crate) struct ProbeArgs {
     /// If peers are also given, only those peers of the fault are probed. Can be repeated.
     #[arg(long, value_name = "NAME")]
     pub(crate) fault: Vec<Name>,
-    /// Verifies this peer of the selected faults, as `verify --peer` did in release 08086de.
-    #[arg(long, hide = true, conflicts_with = "peers", value_parser = ListParser(parse_peers))]
-    pub(crate) peer: Vec<List<PeerSpec>>,
     /// Probe from this lab node or network namespace.
     ///
     /// By default, each fault is verified from the namespace that contains its rules. Can be repeated.
@@ -109,7 +106,7 @@ pub(crate) struct ProbeArgs {
 
 impl ProbeArgs {
     pub(crate) fn peers(&self) -> Vec<PeerSpec> {
-        entries(&self.peers).into_iter().chain(entries(&self.peer)).map(PeerSpec::with_default_port).collect()
+        entries(&self.peers).into_iter().map(PeerSpec::with_default_port).collect()
     }
 
     pub(crate) fn request(&self) -> ProbeRequest {

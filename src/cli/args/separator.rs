@@ -6,8 +6,6 @@ use std::path::Path;
 
 use clap::{Arg, Command};
 
-use crate::linux::process::tool::find_on_path;
-
 pub(super) const ADVICE: &str = "to run a command, put `--` before it";
 
 /// The first argument that names a program, if the subcommand takes a COMMAND and has none. `arguments` are those after
@@ -19,7 +17,7 @@ pub(super) fn stray_program(subcommand: &Command, arguments: &[OsString]) -> Opt
 
     let words = positional_words(subcommand, arguments);
     // A host can have the name of a program, as in `dead-host etcd`.
-    let is_program = |word: &&String| is_path(word) || (words.len() > 1 && find_on_path(word).is_some());
+    let is_program = |word: &&String| is_path(word) || (words.len() > 1 && which::which(word).is_ok());
     words.iter().find(is_program).cloned()
 }
 

@@ -1,6 +1,6 @@
-//! Suggests what to type instead of an unknown subcommand, option or value: a synonym, or else a close spelling.
+//! Suggests what to type instead of an unknown subcommand, option or value: a synonym, or else clap's suggestion.
 //!
-//! clap's own suggestions are not used, because they offer `storm` for `stop`.
+//! Synonyms come first, because clap offers `storm` for `stop`.
 
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -68,7 +68,8 @@ impl Mistake<'_> {
         let is_at_top = self.command.get_name() == "playdead";
         let rows = Synonym::of(word).filter(|row| is_allowed(row.subcommand()) && (is_in_lab || is_at_top));
         let row = rows.min_by_key(|row| (row.subcommand() == "lab") != is_in_lab);
-        row.map(|row| self.advice(row)).or_else(|| closest(word, names()).map(did_you_mean))
+        let similar = || self.similar(ContextKind::SuggestedSubcommand).find(|name| names().any(|own| own == *name));
+        row.map(|row| self.advice(row)).or_else(|| similar().map(did_you_mean))
     }
 
     fn for_option(&self, word: &str) -> Option<String> {
@@ -84,10 +85,14 @@ impl Mistake<'_> {
         {
             return Some(did_you_mean(option));
         }
-        if rows.is_empty() {
-            let long = word.strip_prefix("--")?;
-            return closest(long, options.iter().map(|option| &option[2..]))
-                .map(|long| did_you_mean(&format!("--{long}")));
+        let is_subcommand = |word: &String| is_fault(word) || self.command.find_subcommand(word).is_some();
+        if rows.is_empty() || name == "flap" {
+            let similar =
+                self.similar(ContextKind::SuggestedArg).find(|similar| options.iter().any(|own| own == similar));
+            let is_early = ["playdead", "flap"].contains(&name) && self.arguments.iter().any(is_subcommand);
+            return similar
+                .map(did_you_mean)
+                .or(is_early.then(|| "put the subcommand or kind before its options".into()));
         }
         let fits = |row: &&Synonym| {
             injects && (is_fault(row.subcommand()) || (name == "playdead" && !self.is_step && !self.has("--flap")))
@@ -100,8 +105,19 @@ impl Mistake<'_> {
         let ends = |row: &Synonym| [row.subcommand(), row.example.rsplit(' ').next().unwrap_or_default()];
         let synonym = Synonym::of(word).flat_map(ends).find(|ours| valid.iter().any(|value| value == ours));
         // iptables calls the ICMP error `host` icmp-host-unreachable.
-        let word = word.strip_prefix("icmp-").map_or(word, |code| code.trim_end_matches("-unreachable"));
-        synonym.or_else(|| closest(word, valid.iter().map(String::as_str))).map(did_you_mean)
+        let code = word.trim_start_matches("icmp-").trim_end_matches("-unreachable");
+        let same = valid.iter().map(String::as_str).find(|value| *value == normalize(code));
+        synonym.or(same).or_else(|| self.similar(ContextKind::SuggestedValue).next()).map(did_you_mean)
+    }
+
+    /// clap's suggestions, the best one first.
+    fn similar(&self, kind: ContextKind) -> impl Iterator<Item = &str> {
+        let all = match self.error.get(kind) {
+            Some(ContextValue::String(one)) => std::slice::from_ref(one),
+            Some(ContextValue::Strings(all)) => all,
+            _ => &[],
+        };
+        all.iter().rev().map(String::as_str)
     }
 
     fn advice(&self, Synonym { purpose, example, .. }: &Synonym) -> String {
@@ -122,21 +138,6 @@ fn is_fault(subcommand: &str) -> bool {
 
 fn did_you_mean(word: &str) -> String {
     format!("did you mean {word}?")
-}
-
-/// The candidate that differs by one typo, or by two in a long word, or else the only one that starts with the word.
-fn closest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let word = normalize(word);
-    let candidates = candidates.collect::<Vec<_>>();
-    let distance = |candidate: &&str| strsim::damerau_levenshtein(&word, candidate);
-    let most_typos = match word.len() {
-        0..=2 => 0,
-        3..=7 => 1,
-        _ => 2,
-    };
-    let nearest = candidates.iter().copied().min_by_key(distance).filter(|nearest| distance(nearest) <= most_typos);
-    let completions: Vec<_> = candidates.into_iter().filter(|one| word.len() >= 3 && one.starts_with(&word)).collect();
-    nearest.or(if let [only] = completions[..] { Some(only) } else { None })
 }
 
 #[cfg(test)]
@@ -178,7 +179,7 @@ mod tests {
                 assert!(has_valid_suggestion(&format!("{} {word}", parent(word))), "{word}");
             }
             let first = row.words.split(' ').next().unwrap();
-            if is_fault(row.subcommand()) {
+            if is_fault(row.subcommand()) && !first.starts_with('-') {
                 assert!(has_valid_suggestion(&format!("playdead flap {first}")), "flap {first}");
             }
         }

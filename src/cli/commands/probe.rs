@@ -27,13 +27,12 @@ pub(in crate::cli) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -
         bail!(Usage("a strict probe with a COMMAND needs --expect KIND, the failure that COMMAND causes".into()));
     }
     request.imply_expectation(args.strict);
-    let of_all_faults = !args.peer.is_empty() && request.fault.is_empty();
-    let call = ProbeCall { request: request.clone(), from: args.from.clone(), of_all_faults };
+    let call = ProbeCall { request: request.clone(), from: args.from.clone() };
     let credentials = Credentials {
         of_nodes: request.peers.iter().any(|peer| peer.name().and_then(|name| cluster.role(name)).is_some()),
         of_etcd_urls: request.peers.iter().any(|peer| matches!(peer.host, Host::Etcd { .. })),
     };
-    if of_all_faults || request.verifies_faults() {
+    if request.verifies_faults() {
         let search = selection.search(SearchSelector::Everywhere);
         let executor = privileges::for_rules(cluster, search.is_remote(cluster), credentials)?;
         let report = with_spinner(|| executor.verify(search, call))?;

@@ -3,7 +3,6 @@
 //! "No" needs evidence from the member or the network. A query that could not be made or understood is "unknown".
 
 use std::net::{IpAddr, SocketAddr};
-use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
@@ -38,42 +37,29 @@ pub(crate) struct Answer {
     pub(crate) quorum: Quorum,
     /// The member's own id in the cluster.
     pub(crate) id: Option<String>,
-    #[serde(default)]
     pub(crate) cluster_id: Option<String>,
     pub(crate) leader: Option<String>,
     /// What `leader` resolves to where the member runs, if it is a host name.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) leader_addresses: Vec<SocketAddr>,
     /// The term or epoch of that leader.
     pub(crate) term: Option<u64>,
     /// Whether the member counts towards a quorum.
-    #[serde(default)]
     pub(crate) voter: Option<bool>,
     /// The members that it knows to have no vote.
-    #[serde(default)]
     pub(crate) non_voters: Vec<String>,
     /// The cluster's member list, with the references of each entry. Empty if the member has none to report.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) members: Vec<Vec<String>>,
     /// Whether the cluster no longer lists this member. This is concluded from the answers of the others.
-    #[serde(default, skip_serializing_if = "Not::not")]
     pub(crate) is_removed: bool,
     /// Those of the node's ports that are open for UDP, but not for TCP. Only its own namespace shows them.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) udp_ports: Vec<u16>,
-    /// The sockets that listen on the node's ports. Only its own namespace shows them, and an older host reports none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The sockets that listen on the node's ports. Only its own namespace shows them.
     pub(crate) listeners: Option<Vec<Inode>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replication: Option<Replication>,
     /// Its quorum answer may come from a cache, and counts only while the member reaches the leader.
-    #[serde(default)]
     pub(crate) must_reach_leader: bool,
-    /// The alarms that make the member reject writes although it has a quorum. An older host reports none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    /// The alarms that make the member reject writes although it has a quorum.
     pub(crate) alarms: Vec<String>,
-    /// An older host always checks actively.
-    #[serde(default, skip_serializing_if = "Evidence::is_active")]
     pub(crate) evidence: Evidence,
 }
 

@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
+use derive_more::Display;
 use nix::errno::Errno;
 use rustls::StreamOwned;
 use serde::{Deserialize, Serialize};
@@ -19,14 +20,18 @@ use crate::linux::reason;
 use crate::linux::thread::start;
 
 /// Why a request got no usable response.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
 pub(crate) enum QueryError {
+    #[display("Connection refused")]
     Refused,
     /// There is no route, or an ICMP error arrived.
     Unreachable(String),
+    #[display("no response within {:.1} s", _0.as_secs_f64())]
     Timeout(Duration),
     /// The connection was closed without a response. The text is a hint.
+    #[display("the server closed the connection{_0}")]
     Closed(String),
+    #[display("TLS: {_0}")]
     Tls(String),
     /// The server rejected the request, or speaks another protocol.
     Unexpected(String),
@@ -51,18 +56,6 @@ impl QueryError {
     }
 }
 
-impl fmt::Display for QueryError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused => f.write_str("Connection refused"),
-            Self::Timeout(timeout) => write!(f, "no response within {:.1} s", timeout.as_secs_f64()),
-            Self::Closed(hint) => write!(f, "the server closed the connection{hint}"),
-            Self::Tls(reason) => write!(f, "TLS: {reason}"),
-            Self::Unreachable(reason) | Self::Unexpected(reason) | Self::Local(reason) => f.write_str(reason),
-        }
-    }
-}
-
 impl std::error::Error for QueryError {}
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,7 +72,6 @@ impl fmt::Debug for Credentials {
 
 /// What a check needs besides the member's address.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub(crate) struct Access {
     pub(crate) tls: Option<Tls>,
     /// Host names that the server's certificate may have instead of its address.

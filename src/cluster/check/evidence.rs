@@ -18,8 +18,7 @@ pub(crate) enum Evidence {
 }
 
 impl Evidence {
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-    pub(crate) fn is_active(&self) -> bool {
-        *self == Self::Active
+    pub(crate) fn is_active(self) -> bool {
+        self == Self::Active
     }
 }

@@ -10,9 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::command;
 use super::udp::udp_only_ports;
 use super::vitals::listeners;
-use crate::cluster::check::{
-    Access, Answer, Check, Endpoint, Evidence, HttpPaths, Live, QueryError, Question, Quorum, first_to_accept,
-};
+use crate::cluster::check::{Answer, Check, Endpoint, Evidence, Live, QueryError, Question, Quorum, first_to_accept};
 use crate::cluster::node::{Node, NodeLocation};
 use crate::cluster::ports::PortFinder;
 use crate::cluster::view::{PeerReachability, View};
@@ -22,7 +20,6 @@ use crate::inject::node_facts;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
 use crate::linux::thread::{at_once, start_in};
-use crate::session::Capability;
 
 /// The `health` request of the remote protocol.
 #[derive(Debug, Serialize, Deserialize)]
@@ -31,26 +28,8 @@ pub(crate) struct HealthQuery {
     /// The name of the member to check.
     pub(super) itself: String,
     pub(super) members: Vec<Node>,
-    #[serde(rename = "patience")]
     pub(super) timeout: Duration,
-    /// An older host ignores this.
-    #[serde(default, skip_serializing_if = "Evidence::is_active")]
     pub(super) evidence: Evidence,
-}
-
-impl HealthQuery {
-    /// The capability that a host needs for this query, if any.
-    pub(super) fn needed_capability(&self) -> Option<Capability> {
-        self.members.iter().any(has_extended_check).then_some(Capability::ExtendedChecks)
-    }
-}
-
-fn has_extended_check(node: &Node) -> bool {
-    let is_basic = matches!(
-        node.check,
-        None | Some(Check::Etcd | Check::Zookeeper | Check::Tcp | Check::Http(HttpPaths::Quorum(_)))
-    );
-    !is_basic || node.access != Access { tls: node.access.tls.clone(), ..Access::default() }
 }
 
 /// The remote side of a health check: the view of the member that lives in `ns`.

@@ -328,8 +328,7 @@ impl Round<'_> {
         }
         let query = HealthQuery { itself: node.name.clone(), members, timeout: self.timeout, evidence: self.evidence };
         // Two requests of a check may time out in turn.
-        let mut view: View =
-            self.cluster.pool(node)?.call(node, &query, query.needed_capability(), 2 * self.timeout + REPLY_TIMEOUT)?;
+        let mut view: View = self.cluster.pool(node)?.call(node, &query, 2 * self.timeout + REPLY_TIMEOUT)?;
         if let Some(text) = node.check_command() {
             view.answer.quorum = command::quorum(node, text, self.timeout + REPLY_TIMEOUT, self.evidence);
             view.answer.evidence = self.evidence;

@@ -12,7 +12,7 @@ use crate::cluster::view::View;
 
 /// A replica has a quorum only if it streams from another server.
 pub(super) fn discard_disconnected_replicas(snapshot: &mut Snapshot, nodes: &[Node]) {
-    // A host with an older release reports no standbys.
+    // Only the check of Patroni reports replication.
     let Some(leader) = snapshot.leader().filter(|leader| replication_of(snapshot, leader).is_some()) else { return };
     let leader = leader.to_owned();
 

@@ -52,9 +52,9 @@ struct Raw {
     pod: Option<String>,
     node: Option<String>,
     via: Option<String>,
-    /// Release 08086de had this key and `ssh-config` instead of `via`.
+    /// Stored files may have this key and `ssh-config` instead of `via`.
     ssh: Option<String>,
-    ssh_config: Option<PathBuf>,
+    ssh_config: Option<String>,
     #[serde(default)]
     addresses: Vec<IpAddr>,
     client_port: Option<NonZeroU16>,
@@ -83,7 +83,7 @@ impl TryFrom<Raw> for Entry {
     fn try_from(raw: Raw) -> Result<Self, String> {
         let via = match (raw.via, raw.ssh, raw.ssh_config) {
             (via, None, None) => via.map(|via| Via::new(&via)).transpose()?,
-            (None, Some(destination), config) => Some(Via::ssh(&destination, config)?),
+            (None, Some(destination), config) => Some(ssh_as_via(destination, config)?),
             (Some(_), Some(_), _) => return Err("set only one of via and ssh".into()),
             (_, None, Some(_)) => return Err("ssh-config needs ssh; with via, write \"ssh -F FILE HOST\"".into()),
         };
@@ -146,6 +146,23 @@ impl TryFrom<Raw> for Entry {
             ..defaults
         }))
     }
+}
+
+/// Converts the keys `ssh` and `ssh-config`.
+fn ssh_as_via(destination: String, config: Option<String>) -> Result<Via, String> {
+    const SSH: &str = "ssh -T -oBatchMode=yes -oRemoteCommand=none -oConnectTimeout=10 -oServerAliveInterval=5 \
+                       -oServerAliveCountMax=3";
+    let is_separator = |c: char| c.is_whitespace() || c.is_control();
+    if destination.is_empty() || destination.starts_with('-') || destination.contains(is_separator) {
+        return Err(format!("invalid ssh destination {destination:?}; use HOST or USER@HOST, or set via"));
+    }
+
+    let mut words: Vec<_> = SSH.split(' ').map(str::to_owned).collect();
+    if let Some(config) = config {
+        words.extend(["-F".into(), config]);
+    }
+    words.push(destination);
+    Ok(Via::of_words(words))
 }
 
 /// The nodes of `--nodes`, `--compose` or `--kube`.
@@ -232,7 +249,6 @@ pub(crate) fn in_file(path: &Path, directory: &Path, mut nodes: Vec<Node>) -> Ve
             Some(NodeLocation::Lab(_)) => {}
             Some(NodeLocation::Via(via)) => {
                 via.relative_to(directory);
-                via.locate_ssh_config(node.as_caller);
             }
             _ => node.log = node.log.take().map(|log| directory.join(log)),
         }

@@ -4,8 +4,7 @@
 //!
 //! A new source is a module like `compose.rs`, with options in `cli/args` and a test against the real system in
 //! `tests/services`. `detect.rs` chooses its health checks. To offer it to sessions and the library, extend
-//! `MemberSource` and add a capability. A root session must refuse a source that reads the caller's files or runs
-//! programs.
+//! `MemberSource`. A root session must refuse a source that reads the caller's files or runs programs.
 
 mod choice;
 mod compose;

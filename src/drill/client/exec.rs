@@ -58,7 +58,7 @@ impl ExecWatch {
 /// Whether the process is in a deeper PID namespace than its parent, without being the first process there.
 fn has_entered_container(pid: ProcessId) -> bool {
     let own_ids = ids_by_namespace(pid);
-    if own_ids.len() < 2 || own_ids.last().is_some_and(|id| id == "1") {
+    if own_ids.len() < 2 || own_ids.last() == Some(&1) {
         return false;
     }
     let parent_ids = Stat::of(pid).map(|stat| ids_by_namespace(stat.parent)).unwrap_or_default();
@@ -66,8 +66,8 @@ fn has_entered_container(pid: ProcessId) -> bool {
 }
 
 /// From playdead's PID namespace to that of the process. Empty if the process has exited.
-fn ids_by_namespace(pid: ProcessId) -> Vec<String> {
-    process::status_field(pid, "NSpid").unwrap_or_default().split_whitespace().map(str::to_owned).collect()
+fn ids_by_namespace(pid: ProcessId) -> Vec<i32> {
+    process::status(pid).and_then(|status| status.nspid).unwrap_or_default()
 }
 
 fn has_connection(pid: ProcessId, connections: &[PeerConnection]) -> bool {

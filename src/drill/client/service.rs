@@ -3,10 +3,10 @@
 //! It does not judge, and does not decide when to start. Each copy needs its own scope and its own [`Launcher`].
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
+use derive_more::Display;
 
 use super::log::Printed;
 use super::process::{Launcher, Party, Process};
@@ -38,14 +38,9 @@ pub(in crate::drill) struct RunningService {
 }
 
 /// Processes or containers of the service may still be running.
-#[derive(Debug)]
+#[derive(Debug, Display)]
+#[display("{_0:#}")]
 pub(in crate::drill) struct NotStopped(anyhow::Error);
-
-impl fmt::Display for NotStopped {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:#}", self.0)
-    }
-}
 
 impl std::error::Error for NotStopped {}
 

@@ -3,7 +3,6 @@
 //! All labs have the same addresses, so a route would not work. The relay's sockets are outside the service's cgroup,
 //! and faults match only the members' addresses, so no fault affects it.
 
-use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::str::FromStr;
@@ -11,6 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use derive_more::Display;
 use socket2::SockRef;
 
 use crate::linux::netns::NetNs;
@@ -21,7 +21,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 const SYNTAX: &str = "expected PORT or LOCAL:HOST:PORT, e.g. 6379 or 5432:db1:5432";
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
+#[display("port {port} of {}", host.as_deref().unwrap_or("this host"))]
 pub(crate) struct Forward {
     pub(crate) local_port: u16,
     /// `None` for this host's loopback.
@@ -48,12 +49,6 @@ impl FromStr for Forward {
 
 fn parse_port(text: &str) -> Result<u16, &'static str> {
     text.trim().parse().ok().filter(|port| *port != 0).ok_or(SYNTAX)
-}
-
-impl fmt::Display for Forward {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "port {} of {}", self.port, self.host.as_deref().unwrap_or("this host"))
-    }
 }
 
 impl Forward {

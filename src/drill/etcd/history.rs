@@ -1,10 +1,10 @@
 //! Revokes leases, compacts and restores. Each destroys data, so a [`History`] exists only for the private cluster.
 
-use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use derive_more::Display;
 use serde_json::{Value, json};
 
 use super::{ETCDCTL_ENDPOINTS, Etcd};
@@ -18,8 +18,9 @@ const ALL_KEYS: &str = "AA==";
 /// The writes after a restore must not bring the revision back to one that the service has seen.
 const LOST_REVISIONS: usize = 500;
 
-#[derive(PartialEq, Eq)]
+#[derive(PartialEq, Eq, Display)]
 pub(in crate::drill) enum LeaseId {
+    #[display("{_0:016x}")]
     V3(i64),
     /// The path of a key with a TTL.
     V2(String),
@@ -168,15 +169,6 @@ impl<'a> History<'a> {
             }
         }
         Err(last_error.context("the private cluster has no members")?)
-    }
-}
-
-impl fmt::Display for LeaseId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::V3(id) => write!(f, "{id:016x}"),
-            Self::V2(path) => f.write_str(path),
-        }
     }
 }
 

@@ -39,6 +39,7 @@ pub(super) use self::pauses::Assume;
 use self::stalls::{Stall, Stalled};
 pub(super) use self::trace::{Observed, Streak, Trace};
 use crate::drill::spec::{DrillKind, Limits};
+use crate::fault::time::ms;
 use crate::inject::FaultEvidence;
 use crate::record::{RoundReport, RoundResult};
 
@@ -237,8 +238,4 @@ impl Evidence<'_> {
     pub(super) fn recovery_streak(&self) -> Option<Streak> {
         self.pace.steady_streak(self.trace, self.fault.earliest_recovery(), self.fault.end, self.assume)
     }
-}
-
-fn ms(time: Duration) -> f64 {
-    (time.as_secs_f64() * 1e6).round() / 1e3
 }

@@ -1,9 +1,11 @@
 //! The failures of a drill of one peer.
 
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
+#[strum(serialize_all = "kebab-case")]
 pub(crate) enum DrillKind {
     /// Close open connections and refuse new ones, as after `kill -9`.
     DeadProcess,
@@ -12,7 +14,6 @@ pub(crate) enum DrillKind {
     /// Drop all packets, as if the cable were unplugged.
     DeadHost,
     /// Drop the packets of open connections for good, as a NAT does that has lost its state.
-    #[cfg_attr(feature = "cli", value(alias = "forgotten-connections"))]
     Forgotten,
     /// Hang, drop all packets, then reset the connections from before.
     PowerCycle,
@@ -28,14 +29,7 @@ impl DrillKind {
     pub(crate) const COMPOSED: [Self; 2] = [Self::Forgotten, Self::PowerCycle];
 
     pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::DeadProcess => "dead-process",
-            Self::HungProcess => "hung-process",
-            Self::DeadHost => "dead-host",
-            Self::Forgotten => "forgotten",
-            Self::PowerCycle => "power-cycle",
-            Self::Slow => "slow",
-        }
+        self.into()
     }
 
     pub(in crate::drill) fn is_healed(self) -> bool {

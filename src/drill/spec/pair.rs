@@ -4,9 +4,11 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use strum::{EnumIter, IntoEnumIterator, IntoStaticStr};
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, EnumIter)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub(crate) enum PairFailure {
     #[default]
     LeaderCutOff,
@@ -28,28 +30,12 @@ pub(crate) struct PairOptions {
 }
 
 impl PairFailure {
-    pub(crate) const ALL: [Self; 6] = [
-        Self::LeaderCutOff,
-        Self::LeaderNoQuorum,
-        Self::LeaderFrozen,
-        Self::StandbyCutOff,
-        Self::BothAlone,
-        Self::LeaderBlips,
-    ];
-
     pub(crate) fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|failure| failure.name().eq_ignore_ascii_case(name))
+        Self::iter().find(|failure| failure.name().eq_ignore_ascii_case(name))
     }
 
     pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::LeaderCutOff => "leader-cut-off",
-            Self::LeaderNoQuorum => "leader-no-quorum",
-            Self::LeaderFrozen => "leader-frozen",
-            Self::StandbyCutOff => "standby-cut-off",
-            Self::BothAlone => "both-alone",
-            Self::LeaderBlips => "leader-blips",
-        }
+        self.into()
     }
 
     pub(crate) fn help(self) -> &'static str {

@@ -1,12 +1,12 @@
 //! The value of `--request`.
 
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use ureq::http::Uri;
 
 /// How a drill calls a service.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Display)]
 pub(crate) enum Request {
     Url(Uri),
     Shell(String),
@@ -35,15 +35,6 @@ impl FromStr for Request {
             return Err("invalid URL; write it as http://HOST:PORT/PATH".into());
         }
         Ok(Self::Url(url))
-    }
-}
-
-impl fmt::Display for Request {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Url(url) => url.fmt(f),
-            Self::Shell(command) => f.write_str(command),
-        }
     }
 }
 

@@ -1,8 +1,11 @@
 //! The ICMP codes with which a router rejects packets.
 
+use strum::{EnumString, IntoStaticStr};
+
 /// The ICMP error that a router sends (RFC 792 and 1812 for IPv4, RFC 4443 for IPv6).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr, EnumString)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
+#[strum(serialize_all = "kebab-case")]
 pub enum Code {
     /// Host unreachable (IPv6: address unreachable).
     Host,
@@ -34,19 +37,7 @@ impl Code {
 
     /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Host => "host",
-            Self::Net => "net",
-            Self::Port => "port",
-            Self::Protocol => "protocol",
-            Self::HostProhibited => "host-prohibited",
-            Self::NetProhibited => "net-prohibited",
-            Self::AdminProhibited => "admin-prohibited",
-        }
-    }
-
-    pub(in crate::fault) fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|code| code.name() == name)
+        self.into()
     }
 
     /// Returns the errnos that a client may get for this code (`icmp_err_convert`, `icmpv6_err_convert`).

@@ -9,15 +9,18 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_with::SerializeDisplay;
+use strum::{EnumString, IntoStaticStr};
 
 use self::code::Code;
 use self::every_variant::every_variant;
-use self::shape::Shape;
+use self::shape::{Percent, Shape};
 use super::verb;
 
-/// The failure that a fault simulates. Unlike the public `playdead::Kind`, it may gain variants.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The failure that a fault simulates. It parses from `KIND[:OPTIONS]`, as in `slow:delay=100ms`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, SerializeDisplay)]
+#[non_exhaustive]
 pub enum Kind {
     /// The host lost power: all its traffic is dropped.
     DeadHost,
@@ -255,10 +258,10 @@ impl FromStr for Kind {
         let (verb, detail) = text.split_once(':').unwrap_or((text, ""));
         Ok(match Self::plain(verb).ok_or(())? {
             kind @ (Self::DeadHost | Self::Hush | Self::Rebooted) => kind,
-            Self::DeadProcess(_) => Self::DeadProcess(OpenConnections::from_name(detail).ok_or(())?),
+            Self::DeadProcess(_) => Self::DeadProcess(detail.parse().map_err(drop)?),
             Self::HungProcess(_) if detail.is_empty() => Self::HungProcess(None),
             Self::HungProcess(_) => Self::HungProcess(Some(detail.parse().map_err(drop)?)),
-            Self::Unreachable(_) => Self::Unreachable(Code::from_name(detail).ok_or(())?),
+            Self::Unreachable(_) => Self::Unreachable(detail.parse().map_err(drop)?),
             Self::Lossy(_) => Self::Lossy(detail.parse()?),
             Self::Slow(_) => Self::Slow(detail.parse().map_err(drop)?),
         })
@@ -294,46 +297,29 @@ impl<'de> Deserialize<'de> for Kind {
     }
 }
 
-impl Serialize for Kind {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
 /// How a dead process's open connections are closed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr, EnumString)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
+#[strum(serialize_all = "kebab-case")]
 pub enum OpenConnections {
     /// Send FIN, or RST if the process has unread data, as `kill -9` does.
     Fin,
     /// Always send RST.
     Reset,
-    /// Send RST only when the client next sends. No real crash looks like this; it remains for release 08086de.
-    #[cfg_attr(feature = "cli", value(hide = true))]
-    Keep,
 }
 
 impl OpenConnections {
-    pub(super) const ALL: [Self; 3] = [Self::Fin, Self::Reset, Self::Keep];
-
     /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Fin => "fin",
-            Self::Reset => "reset",
-            Self::Keep => "keep",
-        }
-    }
-
-    fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|open| open.name() == name)
+        self.into()
     }
 }
 
 /// Which TCP connections are affected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, IntoStaticStr, EnumString)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Connections {
     /// All connections, and non-TCP traffic.
     #[default]
@@ -347,15 +333,7 @@ pub enum Connections {
 impl Connections {
     /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::All => "all",
-            Self::Open => "open",
-            Self::New => "new",
-        }
-    }
-
-    pub(super) fn from_name(name: &str) -> Option<Self> {
-        [Self::All, Self::Open, Self::New].into_iter().find(|connections| connections.name() == name)
+        self.into()
     }
 }
 
@@ -394,26 +372,21 @@ impl FromStr for Loss {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
-        let (share, scope) = text.split_once(":seed=").map_or((text, None), |(share, seed)| (share, Some(seed)));
-        let share = share.strip_suffix('%').ok_or(())?;
-        let (whole, part) = share.split_once('.').unwrap_or((share, ""));
-        let number = |text: &str| text.parse::<u32>().map_err(drop);
-        let scope = match scope {
-            Some(seed) => LossScope::Connection { seed: number(seed)? },
+        let (share, seed) = text.split_once(":seed=").map_or((text, None), |(share, seed)| (share, Some(seed)));
+        let share: Percent = share.strip_suffix('%').ok_or(())?.parse().map_err(drop)?;
+        let scope = match seed {
+            Some(seed) => LossScope::Connection { seed: seed.parse().map_err(drop)? },
             None => LossScope::Packet,
         };
-        // 2.5% is 2.50%.
-        let part = if part.len() <= 2 { number(&format!("{part:0<2}"))? } else { return Err(()) };
-        let per_myriad = number(whole)?.checked_mul(100).and_then(|whole| whole.checked_add(part));
-        let per_myriad = per_myriad.filter(|share| (1..=10_000).contains(share)).ok_or(())?;
-        Ok(Self { per_myriad, scope })
+        if share == Percent::ZERO { Err(()) } else { Ok(Self { per_myriad: share.per_myriad(), scope }) }
     }
 }
 
 /// Which packets are affected: those to the peer, or those from it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, IntoStaticStr, EnumString)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Direction {
     /// Packets to and from the peer.
     #[default]
@@ -427,15 +400,7 @@ pub enum Direction {
 impl Direction {
     /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Both => "both",
-            Self::To => "to",
-            Self::From => "from",
-        }
-    }
-
-    pub(super) fn from_name(name: &str) -> Option<Self> {
-        [Self::Both, Self::To, Self::From].into_iter().find(|direction| direction.name() == name)
+        self.into()
     }
 
     /// Whether packets to the peer are affected.
@@ -450,9 +415,12 @@ impl Direction {
 }
 
 /// Which protocols are affected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, IntoStaticStr, EnumString,
+)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Proto {
     /// All protocols (TCP and UDP if the peer has a port).
     #[default]
@@ -468,16 +436,7 @@ pub enum Proto {
 impl Proto {
     /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::All => "all",
-            Self::Ip => "ip",
-            Self::Tcp => "tcp",
-            Self::Udp => "udp",
-        }
-    }
-
-    pub(super) fn from_name(name: &str) -> Option<Self> {
-        [Self::All, Self::Ip, Self::Tcp, Self::Udp].into_iter().find(|proto| proto.name() == name)
+        self.into()
     }
 
     /// Whether this selects every IP protocol.

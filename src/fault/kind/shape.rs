@@ -5,6 +5,8 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
+use derive_more::Display;
+
 use crate::fault::time;
 
 const MAX_DELAY: Duration = Duration::from_secs(600);
@@ -17,6 +19,7 @@ const MIN_MTU: u16 = 68;
 
 /// What a slow link does to the packets of each affected direction. The default changes nothing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Shape {
     /// The time added to each packet.
     pub delay: Duration,
@@ -157,7 +160,8 @@ pub fn parse_mtu(text: &str) -> Result<u16, String> {
 }
 
 /// A percentage from 0 to 100, in steps of 0.01.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Display)]
+#[display("{}%", f64::from(*_0) / 100.0)]
 pub struct Percent(u32);
 
 impl Percent {
@@ -175,12 +179,6 @@ impl Percent {
     /// Hundredths of a percent.
     pub fn per_myriad(self) -> u32 {
         self.0
-    }
-}
-
-impl fmt::Display for Percent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}%", f64::from(self.0) / 100.0)
     }
 }
 

@@ -40,10 +40,6 @@ impl LeftToOtherTargets {
         };
         (0..targets.len()).map(of).collect()
     }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.sources.is_empty() && self.destinations.is_empty()
-    }
 }
 
 /// Whether the rules of the target with the addresses `own` match all of its packets that the other targets' rules do.

@@ -1,60 +1,53 @@
 //! The kernel features that playdead can do without.
 
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
+use strum::{EnumIter, IntoEnumIterator, IntoStaticStr};
+
+use crate::fault::joined;
+
 /// An optional nftables feature.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr, EnumIter, Display)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Feature {
     /// The netdev egress hook (Linux 5.16) and the `fwd` statement.
+    #[display("egress rules")]
     Egress,
     /// Tables that the kernel deletes with their socket (Linux 5.12).
+    #[display("owner tables")]
     Owner,
     /// The `socket cgroupv2` match (Linux 5.13).
+    #[display("cgroup matches")]
     Cgroup,
     /// The `@ih` payload base (Linux 5.16).
+    #[strum(serialize = "inner")]
+    #[display("inner payload matches")]
     InnerPayload,
     /// The `socket` expression.
+    #[display("socket matches")]
     Socket,
     /// The bridge family.
+    #[display("bridge tables")]
     Bridge,
     /// The arp family.
+    #[display("ARP tables")]
     Arp,
     /// The `fib` expression in the inet family.
+    #[display("route lookups")]
     Fib,
     /// The `dup` statement in the ip and ip6 families.
+    #[display("packet copies")]
     Dup,
 }
 
 impl Feature {
-    pub const ALL: [Self; 9] = [
-        Self::Egress,
-        Self::Owner,
-        Self::Cgroup,
-        Self::InnerPayload,
-        Self::Socket,
-        Self::Bridge,
-        Self::Arp,
-        Self::Fib,
-        Self::Dup,
-    ];
-
     /// The features that Linux 5.10 lacks in every configuration.
     const AFTER_5_10: [Self; 4] = [Self::Egress, Self::Owner, Self::Cgroup, Self::InnerPayload];
 
     /// The name in `PLAYDEAD_KERNEL_LACKS`.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Egress => "egress",
-            Self::Owner => "owner",
-            Self::Cgroup => "cgroup",
-            Self::InnerPayload => "inner",
-            Self::Socket => "socket",
-            Self::Bridge => "bridge",
-            Self::Arp => "arp",
-            Self::Fib => "fib",
-            Self::Dup => "dup",
-        }
+        self.into()
     }
 
     /// The kernel version and build options that provide the feature.
@@ -70,22 +63,6 @@ impl Feature {
             Self::Fib => "CONFIG_NFT_FIB_INET",
             Self::Dup => "CONFIG_NFT_DUP_IPV4 and CONFIG_NFT_DUP_IPV6",
         }
-    }
-}
-
-impl fmt::Display for Feature {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Egress => "egress rules",
-            Self::Owner => "owner tables",
-            Self::Cgroup => "cgroup matches",
-            Self::InnerPayload => "inner payload matches",
-            Self::Socket => "socket matches",
-            Self::Bridge => "bridge tables",
-            Self::Arp => "ARP tables",
-            Self::Fib => "route lookups",
-            Self::Dup => "packet copies",
-        })
     }
 }
 
@@ -112,7 +89,7 @@ impl KernelSupport {
     }
 
     pub fn missing(self) -> impl Iterator<Item = Feature> {
-        Feature::ALL.into_iter().filter(move |feature| !self.has(*feature))
+        Feature::iter().filter(move |feature| !self.has(*feature))
     }
 }
 
@@ -122,29 +99,25 @@ impl FromStr for KernelSupport {
 
     fn from_str(list: &str) -> Result<Self, String> {
         list.split(',').filter(|name| !name.is_empty()).try_fold(Self::FULL, |support, name| {
-            match Feature::ALL.into_iter().find(|feature| feature.name() == name) {
+            match Feature::iter().find(|feature| feature.name() == name) {
                 Some(feature) => Ok(support.without(feature)),
                 None if name == "all" => Ok(Feature::AFTER_5_10.into_iter().fold(support, Self::without)),
-                None => {
-                    Err(format!("unknown feature {name:?}; use all, {}", Feature::ALL.map(Feature::name).join(", ")))
-                }
+                None => Err(format!(
+                    "unknown feature {name:?}; use all, {}",
+                    joined(Feature::iter().map(Feature::name), ", ")
+                )),
             }
         })
     }
 }
 
 /// Identifies the netlink socket that holds a fault on a kernel without owner tables.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display)]
+#[display("{port} {inode}")]
 pub struct Holder {
     pub port: u32,
     /// Distinguishes the socket from a later one with the same port.
     pub inode: u32,
-}
-
-impl fmt::Display for Holder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.port, self.inode)
-    }
 }
 
 impl Holder {

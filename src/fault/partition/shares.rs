@@ -13,13 +13,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
+use serde::{Deserialize, Serialize};
+
 use super::Partition;
 use crate::fault::macs::{Mac, MacAddresses};
 use crate::fault::peer::{ResolvedPeer, has_host};
 use crate::fault::text::list::joined;
 
 /// What the planner knows about a node.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct NodeFacts {
     pub(crate) name: String,
     /// Equal for nodes in the same network namespace. `None` if the node is known only by its addresses.

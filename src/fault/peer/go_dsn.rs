@@ -26,7 +26,7 @@ pub(super) fn split_first(list: &str, may_be_in_password: bool) -> Result<Option
         return Err(AMBIGUOUS_START.into());
     }
     if body.starts_with(UNIX_NETWORK) {
-        return Err("the DSN names a Unix socket; expected a network address".into());
+        return Err("the DSN names a Unix socket".into());
     }
     let (hosts, after) = split_address(body)
         .filter(|(hosts, after)| !hosts.is_empty() && (after.is_empty() || after.starts_with(['/', ','])))

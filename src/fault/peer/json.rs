@@ -24,7 +24,6 @@ enum PeersJson {
     Many(Vec<PeerJson>),
 }
 
-/// Writes only forms that every release with sessions can parse.
 impl Serialize for PeerSpec {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let json = match self.host.clone() {

@@ -25,7 +25,7 @@ pub(super) fn is_connection_string(text: &str) -> bool {
 pub(super) fn endpoints(text: &str) -> Result<Vec<String>, &'static str> {
     let settings = settings(text)?;
     if settings.contains_key("service") {
-        return Err("the connection string names a service, which can set the host or port; use HOST:PORT");
+        return Err("the connection string names a service, which can set the host or port");
     }
     let [hosts, addresses, ports] = ADDRESS_KEYWORDS.map(|keyword| {
         let list = settings.get(keyword).filter(|list| !list.is_empty());
@@ -42,7 +42,7 @@ pub(super) fn endpoints(text: &str) -> Result<Vec<String>, &'static str> {
         let host = entry(&addresses, index).or(entry(&hosts, index));
         let host = host.ok_or("the connection string has an empty host; check for an unset variable")?;
         if host.starts_with(['/', '@']) {
-            return Err("the connection string names a Unix socket; expected a network address");
+            return Err("the connection string names a Unix socket");
         }
         let port = entry(&ports, if ports.len() == 1 { 0 } else { index }).unwrap_or(DEFAULT_PORT);
         Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })

@@ -5,6 +5,7 @@ mod json;
 mod libpq;
 mod parameters;
 mod parse;
+mod plain;
 mod scheme;
 mod url;
 
@@ -16,6 +17,8 @@ use std::str::FromStr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use serde_with::{DeserializeFromStr, SerializeDisplay};
+
 use crate::fault::text::list::joined;
 use crate::id::ProcessId;
 
@@ -25,7 +28,7 @@ pub use parse::parse_peers;
 pub(super) use parse::parse_peers_or;
 
 /// Ports from the first to the last, both included.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, SerializeDisplay, DeserializeFromStr)]
 pub struct Ports {
     /// First port.
     pub first: u16,
@@ -74,8 +77,6 @@ impl FromStr for Ports {
         Ok(ports)
     }
 }
-
-super::text::as_text::as_text!(Ports);
 
 /// The part of a peer before its port.
 #[derive(Debug, Clone, PartialEq, Eq)]

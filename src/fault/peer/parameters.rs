@@ -1,17 +1,66 @@
-//! The path and parameters of a URL, in which a comma may or may not start another peer.
+//! The path and parameters of a URL, which may name more servers, and in which a comma may start another peer.
+//!
+//! A server that is overlooked lets a test pass. Servers are therefore recognized by their form, in any parameter.
 
+use std::net::IpAddr;
+
+use super::plain::parse_plain;
 use super::scheme::is_http;
+use super::{Host, PeerSpec};
 
-const AMBIGUOUS_COMMA: &str = "cannot tell whether a comma in the URL's parameters starts another peer; write %2C in a \
-                               value, or put a space after a comma between peers";
+const AMBIGUOUS_COMMA: &str = "cannot tell whether a comma in the URL's parameters starts another peer; separate \
+                               peers with a comma and a space";
 
-/// The `KEY=VALUE` pairs after the hosts of a URL.
-pub(super) fn parameters(tail: &str) -> impl Iterator<Item = &str> {
-    tail.split(['?', '#', ';', '&']).skip(1)
+/// Endings of the parameters whose value may look like `HOST:PORT`, but is a secret, a tag or a time zone.
+const OPAQUE_PARAMETERS: &str = "password passwd pass pwd passphrase secret token key auth credentials user username \
+                                 signature readpreferencetags authmechanismproperties timezone";
+/// Parameters that select a server even if their value is not `HOST:PORT`.
+const ADDRESS_PARAMETERS: &str = "host hosts hostaddr addr port portnumber servername failoverpartner alt_hosts backup";
+
+/// The servers that the parameters name as `HOST:PORT`. Fails if one has no port, or if the path names one.
+pub(super) fn servers(scheme: &str, tail: &str) -> Result<Vec<PeerSpec>, String> {
+    let mut servers = Vec::new();
+    for (name, value) in form_urlencoded::parse(tail.replace(['?', '#', ';'], "&").as_bytes()) {
+        if !value.is_empty() && is_opaque(&name) {
+            continue;
+        }
+        let endpoints: Vec<_> = words(&value).filter_map(endpoint).collect();
+        let names_server = !endpoints.is_empty()
+            || ADDRESS_PARAMETERS.split(' ').any(|known| known.eq_ignore_ascii_case(name.trim()))
+            || words(&name).any(|word| endpoint(word).is_some())
+            || words(&value).any(is_ip)
+            || [scheme, "tcp"].iter().any(|scheme| value.contains(&format!("{scheme}://")));
+        if names_server && endpoints.len() < value.split(',').count() {
+            return Err("the URL names a server in its path, or in a parameter without its port".into());
+        }
+        servers.extend(endpoints);
+    }
+    Ok(servers)
+}
+
+fn is_opaque(parameter: &str) -> bool {
+    let parameter = parameter.trim().to_ascii_lowercase();
+    OPAQUE_PARAMETERS.split(' ').any(|ending| parameter.ends_with(ending))
+}
+
+/// The parts of a value that could be a host with its port, without any credentials.
+fn words(value: &str) -> impl Iterator<Item = &str> {
+    let parts = value.split(|c: char| c.is_whitespace() || ",;/?&=(){}|\"'".contains(c));
+    let hosts = parts.filter_map(|part| part.rsplit('@').next());
+    // Brackets enclose either an IPv6 address or a list.
+    hosts.map(|host| if host.contains("]:") { host } else { host.trim_matches(['[', ']']) })
+}
+
+pub(super) fn is_ip(word: &str) -> bool {
+    word.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+}
+
+pub(super) fn endpoint(word: &str) -> Option<PeerSpec> {
+    parse_plain(word).ok().filter(|peer| peer.ports.is_some() && peer.host != Host::Itself)
 }
 
 /// The length of the path and parameters at the start of `text`. A comma ends them, unless it directly follows a
-/// parameter: there it must clearly belong to the value. In an HTTP URL, release cef9f62 took it as a separator.
+/// parameter: there it must clearly belong to the value. In an HTTP URL, it always ends them.
 pub(super) fn tail_length(scheme: &str, text: &str) -> Result<usize, String> {
     let mut pieces = text.split(',');
     let first = pieces.next().unwrap_or_default();
@@ -33,10 +82,10 @@ pub(super) fn tail_length(scheme: &str, text: &str) -> Result<usize, String> {
 
 /// The name of the parameter in whose value the text ends.
 fn last_name(text: &str) -> Option<&str> {
-    Some(parameters(text).last()?.split_once('=')?.0)
+    Some(text.rsplit_once(['?', '#', ';', '&'])?.1.split_once('=')?.0)
 }
 
-/// Whether the parameter takes a list, and `item` is one of its items rather than a possible peer.
+/// Whether the parameter takes a list, and `item` is one of its items rather than a peer that would be lost.
 fn is_list_item(parameter: &str, item: &str) -> bool {
     match &*parameter.to_ascii_lowercase() {
         "compressors" | "compressionalgorithms" => ["snappy", "zlib", "zstd", "noop", "uncompressed"].contains(&item),
@@ -49,7 +98,7 @@ fn is_list_item(parameter: &str, item: &str) -> bool {
         "readpreferencetags" | "authmechanismproperties" => item.split_once(':').is_some_and(|(key, value)| {
             key != "unit" && value.starts_with(|c: char| c.is_ascii_alphabetic()) && !value.contains(':')
         }),
-        _ => false,
+        _ => !is_opaque(parameter) && endpoint(item).is_some(),
     }
 }
 

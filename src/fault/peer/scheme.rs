@@ -48,9 +48,9 @@ pub(super) fn default_port(scheme: &str) -> Option<u16> {
 /// Rejects schemes in which the part after `://` is not the server's host.
 pub(super) fn check_names_host(scheme: &str) -> Result<(), String> {
     match scheme.rsplit('+').next() {
-        Some("srv") => Err(format!("{scheme}:// names a DNS SRV record; list its servers as HOST:PORT instead")),
+        Some("srv") => Err(format!("{scheme}:// names a DNS SRV record")),
         Some("unix" | "unixs" | "socket" | "file" | "sqlite") => {
-            Err(format!("{scheme}:// names a local file or socket; expected a network address"))
+            Err(format!("{scheme}:// names a local file or socket"))
         }
         _ => Ok(()),
     }

@@ -83,6 +83,21 @@ fn a_comma_that_cannot_start_a_peer_belongs_to_its_parameter() {
 }
 
 #[test]
+fn a_server_in_a_parameter_is_a_peer_unless_it_is_a_secret() {
+    assert_parsed(&[
+        ("zookeeper://10.9.0.1:2181?backup=10.9.0.2:2181", "10.9.0.1:2181 10.9.0.2:2181"),
+        ("clickhouse://a:1/db?alt_hosts=b:2,c:3&x=1", "a:1 b:2 c:3"),
+        ("clickhouse://a:1/db?alt_hosts=b:2,c:3", "a:1 b:2 c:3"),
+        ("redis://a?any=b%3A2%2C%5Bfd00::1%5D:3", "a:6379 b:2 [fd00::1]:3"),
+        ("amqp://a?any=amqp://u:1@b:2/v&more=[c:3,d:4]&x=1", "a:5672 b:2 c:3 d:4"),
+        ("jdbc:sqlserver://a;failoverPartner=b:2;password=c:3", "a:1433 b:2"),
+        ("u:p@tcp(a)/db?any=b:2", "a:3306 b:2"),
+        ("jdbc:mysql://a/db?serverTimezone=GMT-05:30&authToken=b:2&wait=00:00:30", "a:3306"),
+        ("http://a:1/?next=b:2", "a:1"),
+    ]);
+}
+
+#[test]
 fn a_libpq_connection_string_is_reduced_to_its_servers() {
     assert_parsed(&[
         ("host=a port=5432", "a:5432"),
@@ -117,7 +132,7 @@ fn a_go_dsn_is_reduced_to_its_server() {
 }
 
 #[test]
-fn the_peers_of_earlier_releases_keep_their_meaning() {
+fn an_http_or_etcd_url_has_one_host() {
     assert_parsed(&[
         ("https://db1/health", "db1"),
         ("http://[fd00::1]", "fd00::1"),
@@ -138,7 +153,7 @@ fn the_peers_of_earlier_releases_keep_their_meaning() {
 fn an_http_url_gets_its_default_port_only_where_a_port_is_required() {
     let peers = serde_json::json!("https://app:pw@db1/health, http://[fd00::1]");
     for (kind, expected) in [("dead-host", ["db1", "[fd00::1]"]), ("dead-process", ["db1:443", "[fd00::1]:80"])] {
-        let sent = serde_json::to_value(request(kind, &peers).unwrap()).unwrap();
+        let sent = serde_json::to_value(request(kind, &peers).unwrap().with_default_ports()).unwrap();
         assert_eq!(sent["peers"], serde_json::json!(expected));
     }
 }
@@ -163,8 +178,15 @@ fn an_error_gives_the_reason_and_no_password() {
         ("postgres://db1/app?sslmode=require,db2", "starts another peer"),
         ("jdbc:sqlserver://db1;password=x,s3cret", "starts another peer"),
         ("redis://10.0.0.1,10.1.0.0/24", "cannot tell a prefix"),
-        ("postgres://db1/app?password=s3cret&port=6432", "port in a parameter"),
-        ("jdbc:sqlserver://db1;PortNumber=1444", "port in a parameter"),
+        ("postgres://db1/app?password=s3cret&port=6432", "in a parameter"),
+        ("jdbc:sqlserver://db1;PortNumber=1444", "without its port; list each server as HOST:PORT"),
+        ("zookeeper://a?any=10.9.0.2", "in a parameter"),
+        ("zookeeper://a?backup=b", "in a parameter"),
+        ("zookeeper://a?any=zookeeper://b", "in a parameter"),
+        ("clickhouse://a:1?any=b:2%2Cc", "in a parameter"),
+        ("redis://a/0%2Cb:2", "in its path"),
+        ("redis://a?password=s3cret,b:2", "starts another peer"),
+        ("jdbc:sqlserver://a;password=x&s3cret:1", "in a parameter"),
         ("app:s3cret,x@db1:5432", "not shown"),
         ("Host=db1;Password=s3cret", "not shown"),
         ("db1:6379,secret=s3cret", "not shown"),
@@ -252,7 +274,7 @@ fn heal_and_with_read_the_same_lists() {
     assert_eq!(names, ["42", "fd00::1", "db1:6379", "v1..2"]);
     let with = parse_hosts("10.0.0.1, 10.1.0.9/255.255.0.0,https://app:pw@db1/").unwrap();
     let sent = serde_json::to_value(FaultRequest { with, ..FaultRequest::new(Kind::DeadHost, Vec::new()) }).unwrap();
-    assert_eq!(sent["with"], serde_json::json!(["10.0.0.1/32", "10.1.0.0/16", "db1"]));
+    assert_eq!(sent["with"], serde_json::json!(["10.0.0.1", "10.1.0.9/255.255.0.0", "db1"]));
     assert!(parse_hosts("10.1.0.0/255.0.255.0").is_err() && parse_hosts("").is_err());
 }
 
@@ -369,7 +391,6 @@ proptest! {
         prop_assert!(!debug.contains('Z'), "{}: {}", url, debug);
     }
 
-    /// Remote hosts may run a release that parses neither lists nor URLs other than `etcd://`.
     #[test]
     fn a_peer_is_sent_in_plain_form_and_read_back_unchanged(
         list in prop_oneof![TOKENS, prop_oneof![entry(), connection_string()].prop_map(|entry| entry.0)]

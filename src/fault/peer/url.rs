@@ -3,20 +3,14 @@
 //! Connection strings are not RFC 3986 URLs: they list several hosts, nest schemes (`jdbc:postgresql://`) and leave
 //! characters in passwords unescaped. No error in this module quotes its input.
 
-use std::net::IpAddr;
-
-use super::parameters::{has_at_sign_before_parameters, parameters, tail_length};
+use super::parameters::{endpoint, has_at_sign_before_parameters, is_ip, tail_length};
 use super::scheme::is_http;
 use super::{go_dsn, libpq};
 
 const AMBIGUOUS_CREDENTIALS: &str = "cannot tell the URL's credentials from its host; percent-encode special \
                                      characters (%2F for '/', %40 for '@', %2C for ',') or omit the credentials";
 
-const AMBIGUOUS_SEPARATOR: &str = "a space or ';' in the URL may start another peer; separate peers with commas, and \
-                                   write %20 or %3B within a URL";
-
-/// Parameters that override the host or port, in libpq and JDBC.
-const ADDRESS_PARAMETERS: [&str; 5] = ["host", "hostaddr", "port", "portNumber", "serverName"];
+const AMBIGUOUS_SEPARATOR: &str = "a space or ';' in the URL may start another peer; separate peers with commas";
 
 /// A URL without its credentials.
 pub(super) struct Url<'a> {
@@ -41,7 +35,7 @@ impl<'a> Url<'a> {
         let host_start = authority(body).rfind('@').map_or(0, |index| index + 1);
         let (credentials, body) = body.split_at(host_start);
         let (hosts, tail) = body.split_at(body.find(['/', '?', '#', ';']).unwrap_or(body.len()));
-        // Earlier releases read `http://a,10.0.0.0/24` and `etcd://a:2379,b` as a URL followed by other peers.
+        // `http://a,10.0.0.0/24` and `etcd://a:2379,b` are a URL followed by other peers.
         let has_one_host = is_http(&scheme) || (scheme == "etcd" && !tail.trim_start_matches('/').starts_with('?'));
         let (hosts, tail) = match hosts.split_once(',') {
             Some((first, _)) if has_one_host => (first, ""),
@@ -56,8 +50,9 @@ impl<'a> Url<'a> {
         if may_hide_peer(tail) {
             return Err(AMBIGUOUS_SEPARATOR.into());
         }
-        if !is_http(&scheme) {
-            check_hosts(hosts, tail)?;
+        let ends_in_address = hosts.rsplit_once(',').is_some_and(|(_, last)| is_ip(last.trim()));
+        if ends_in_address && tail.strip_prefix('/').is_some_and(|bits| bits.parse::<u8>().is_ok()) {
+            return Err("cannot tell a prefix from the URL's last host; put the prefix first".into());
         }
         Ok(Some(Self { scheme, hosts, tail, rest: &list[host_start + hosts.len() + tail.len()..] }))
     }
@@ -66,14 +61,6 @@ impl<'a> Url<'a> {
     pub(super) fn of_first_dsn(list: &'a str, may_be_in_password: bool) -> Result<Option<Self>, String> {
         let parts = go_dsn::split_first(list, may_be_in_password)?;
         Ok(parts.map(|[hosts, tail, rest]| Self { scheme: go_dsn::SCHEME.into(), hosts, tail, rest }))
-    }
-}
-
-/// Splits `HOST[:PORT]` without validating the parts. An IPv6 address keeps its brackets, and needs them for a port.
-pub(super) fn split_port(text: &str) -> (&str, Option<&str>) {
-    match text.rsplit_once(':') {
-        Some((host, port)) if host.ends_with(']') || !host.contains(':') => (host, Some(port)),
-        _ => (text, None),
     }
 }
 
@@ -146,32 +133,10 @@ fn split_setting(text: &str) -> Option<(&str, &str)> {
     key.chars().all(|c| c.is_ascii_alphanumeric() || "-_. ".contains(c)).then_some((key, value))
 }
 
-/// Rejects a database URL whose client would connect to something other than `hosts`.
-fn check_hosts(hosts: &str, tail: &str) -> Result<(), String> {
-    let mut names = parameters(tail).filter_map(|parameter| Some(parameter.split_once('=')?.0.trim()));
-    if names.any(|name| ADDRESS_PARAMETERS.iter().any(|known| known.eq_ignore_ascii_case(name))) {
-        return Err("the URL sets its host or port in a parameter; use HOST:PORT".into());
-    }
-    let ends_in_address = hosts.rsplit_once(',').is_some_and(|(_, last)| last.trim().parse::<IpAddr>().is_ok());
-    if ends_in_address && tail.strip_prefix('/').is_some_and(|bits| bits.parse::<u8>().is_ok()) {
-        return Err(
-            "cannot tell a prefix from the URL's last host; put the prefix first, or add the host's port".into()
-        );
-    }
-    Ok(())
-}
-
-/// Whether the text is an IP address, a prefix or `HOST:PORT`, as opposed to a word that might be a host name.
-fn is_address(text: &str) -> bool {
-    let (host, port) = split_port(text);
-    let is_ip = host.trim_matches(['[', ']']).split('/').next().is_some_and(|ip| ip.parse::<IpAddr>().is_ok());
-    let is_name = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c));
-    is_ip || (is_name && port.is_some_and(|port| port.split('-').all(|number| number.parse::<u32>().is_ok())))
-}
-
 /// Detects `a,user@b` and `user:password@a:1,user:password@b:2`, where the last `@` would hide the first host. The
 /// same goes for whitespace in place of the comma.
 fn lists_hosts(credentials: &str) -> bool {
+    let is_address = |text: &str| endpoint(text).is_some() || is_ip(text);
     let is_separator = |c: char| c == ',' || c.is_whitespace();
     let Some((before, after)) = credentials.rsplit_once(is_separator) else { return false };
     let first = before.split(is_separator).next().unwrap_or_default();

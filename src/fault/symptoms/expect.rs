@@ -3,12 +3,14 @@
 use std::fmt;
 use std::str::FromStr;
 
+use serde_with::{DeserializeFromStr, SerializeDisplay};
+
 use crate::fault::kind::code::Code;
 use crate::fault::kind::every_variant::every_variant;
 use crate::fault::verb;
 
 /// What is expected of a peer: health, or one kind of failure.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, SerializeDisplay, DeserializeFromStr)]
 pub enum Expect {
     /// The peer is healthy.
     Alive,
@@ -60,9 +62,10 @@ impl FromStr for Expect {
     fn from_str(text: &str) -> Result<Self, String> {
         let text = &*text.to_ascii_lowercase();
         if let Some((verb::UNREACHABLE, code)) = text.split_once(':') {
-            return Code::from_name(code)
+            return code
+                .parse()
                 .map(|code| Self::Unreachable(Some(code)))
-                .ok_or_else(|| format!("unknown ICMP code; expected one of {}", Code::ALL.map(Code::name).join(", ")));
+                .map_err(|_| format!("unknown ICMP code; expected one of {}", Code::ALL.map(Code::name).join(", ")));
         }
         KINDS.into_iter().find(|kind| kind.name() == text).ok_or_else(|| {
             format!(
@@ -81,5 +84,3 @@ impl fmt::Display for Expect {
         f.write_str(self.name())
     }
 }
-
-crate::fault::text::as_text::as_text!(Expect);

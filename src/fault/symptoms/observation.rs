@@ -3,16 +3,20 @@
 //!
 //! An unexpected observation is a value, never an error. Every time is in milliseconds.
 
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
+use derive_more::Display;
 use serde::{Deserialize, Deserializer, Serialize};
+use strum::IntoStaticStr;
 
 use crate::fault::text::list::joined;
 
 /// A connectivity test that imitates one kind of client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, IntoStaticStr, strum::Display,
+)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Probe {
     /// Opens a TCP connection and sends a request.
     Connect,
@@ -62,24 +66,7 @@ impl Probe {
 
     /// Returns the name used on the command line and in output.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Connect => "connect",
-            Self::PollConnect => "poll-connect",
-            Self::Idle => "idle",
-            Self::Writing => "writing",
-            Self::UserTimeout => "user-timeout",
-            Self::Keepalive => "keepalive",
-            Self::Udp => "udp",
-            Self::UdpRecverr => "udp-recverr",
-            Self::Ping => "ping",
-            Self::RawPing => "raw-ping",
-        }
-    }
-}
-
-impl fmt::Display for Probe {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
+        self.into()
     }
 }
 
@@ -95,27 +82,33 @@ impl std::str::FromStr for Probe {
 }
 
 /// How a probe ended.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]
+#[display(rename_all = "lowercase")]
 pub enum Outcome {
     /// The peer replied with data, a datagram or an echo reply.
     Answered,
     /// The connection was established, and no request was sent.
     Connected,
     /// The peer's kernel acknowledged the data, but its process never replied.
+    #[display("acknowledged, no answer")]
     Acknowledged,
     /// The peer never acknowledged the data.
+    #[display("not acknowledged")]
     Unacknowledged,
     /// The peer closed the connection with FIN.
+    #[display("end of file")]
     EndOfFile,
     /// Nothing arrived before the timeout.
     Silence,
     /// A system call failed.
+    #[display("{errno}")]
     Errno {
         /// `ECONNREFUSED`, `ETIMEDOUT`, ...
         errno: String,
     },
     /// A raw socket received an ICMP or ICMPv6 error packet.
+    #[display("ICMP type {kind} code {code}")]
     IcmpError {
         /// ICMP or ICMPv6 type.
         #[serde(rename = "type")]
@@ -124,6 +117,7 @@ pub enum Outcome {
         code: u8,
     },
     /// The probe could not run, so the peer's state is unknown.
+    #[display("not tried")]
     Untried {
         /// The reason.
         why: String,
@@ -134,25 +128,6 @@ impl Outcome {
     /// The outcome of a call that failed with the errno of this name.
     pub fn errno(name: &str) -> Self {
         Self::Errno { errno: name.to_owned() }
-    }
-}
-
-impl fmt::Display for Outcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Self::IcmpError { kind, code } = self {
-            return write!(f, "ICMP type {kind} code {code}");
-        }
-        f.write_str(match self {
-            Self::Answered => "answered",
-            Self::Connected => "connected",
-            Self::Acknowledged => "acknowledged, no answer",
-            Self::Unacknowledged => "not acknowledged",
-            Self::EndOfFile => "end of file",
-            Self::Silence => "silence",
-            Self::IcmpError { .. } => "ICMP error",
-            Self::Errno { errno } => errno,
-            Self::Untried { .. } => "not tried",
-        })
     }
 }
 

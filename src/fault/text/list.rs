@@ -22,21 +22,29 @@ pub(crate) fn parse_list<T: FromStr<Err = String>>(text: &str) -> Result<Vec<T>,
         .collect()
 }
 
+/// Unlike `serde_with::OneOrMany`, this does not quote the input in its error. That may have a password.
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a string or a list of strings")]
+pub(crate) enum Texts {
+    One(String),
+    Many(Vec<String>),
+}
+
+impl Texts {
+    pub(crate) fn into_list(self) -> Vec<String> {
+        match self {
+            Self::One(text) => vec![text],
+            Self::Many(texts) => texts,
+        }
+    }
+}
+
 /// Deserializes a string or an array of strings, each of which `parse` reads as a list.
 pub(crate) fn deserialize_list<'de, D: Deserializer<'de>, T>(
     deserializer: D,
     parse: impl Fn(&str) -> Result<Vec<T>, String>,
 ) -> Result<Vec<T>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged, expecting = "expected a string or a list of strings")]
-    enum Texts {
-        One(String),
-        Many(Vec<String>),
-    }
-    let texts = match Texts::deserialize(deserializer)? {
-        Texts::One(text) => vec![text],
-        Texts::Many(texts) => texts,
-    };
+    let texts = Texts::deserialize(deserializer)?.into_list();
     let lists = texts.iter().map(|text| parse(text)).collect::<Result<Vec<_>, _>>().map_err(D::Error::custom)?;
     Ok(lists.into_iter().flatten().collect())
 }

@@ -1,5 +1,4 @@
 //! Helpers that parse and format values.
 
-pub(super) mod as_text;
 pub(super) mod list;
 pub(super) mod place;

@@ -34,11 +34,9 @@ impl<'a> ListedEvidence<'a> {
     }
 
     fn read_hits(&self, sets: &RecordedSets, listed: &ActiveFault) -> Result<FaultEvidence> {
-        // Raw counts include keepalives and health checks, so they prove nothing.
+        // Some stored tables have only raw counts. Those include keepalives and health checks, so they prove nothing.
         let (Some(fault), Some(_)) = (listed.fault(), listed.checks) else {
-            return Ok(ended(
-                Cause::Unverified.with("another version of playdead injected it, so its hits are unknown"),
-            ));
+            return Ok(FaultEvidence::default());
         };
 
         let mut packets = listed.hits().without_checks();

@@ -1,8 +1,8 @@
 //! What is known about a fault's effect, and the verdict that every entry point derives from it.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use super::witness::{UnreadCloses, Witness, Witnesses};
@@ -27,7 +27,6 @@ pub(crate) struct FaultEvidence {
     /// What the rules have matched, except for the TCP packets of health checks and verifying probes.
     /// `None` if no counter could be read. Users see [`hits`](Self::hits) instead.
     pub(crate) packets: Option<Packets>,
-    #[serde(default)]
     pub(crate) hit_by: BTreeSet<Witness>,
     /// Whether the witnesses count only because `hush` has dropped the closes of their connections. An idle pool looks
     /// the same as a waiting subscriber.
@@ -38,7 +37,6 @@ pub(crate) struct FaultEvidence {
     pub(crate) unread_closes: UnreadCloses,
     pub(crate) early_ends: BTreeSet<EarlyEnd>,
     /// The known ways in which the fault may miss traffic or differ from the real failure.
-    #[serde(default)]
     pub(crate) gaps: BTreeSet<String>,
     /// What the queue of a slow fault has dropped.
     #[serde(default, rename = "drop_causes", skip_serializing_if = "Option::is_none")]
@@ -49,7 +47,8 @@ pub(crate) struct FaultEvidence {
 }
 
 /// One way in which a fault, or a part of it, stopped applying before its planned end.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display)]
+#[display("{text}")]
 pub(crate) struct EarlyEnd {
     pub(crate) cause: Cause,
     /// The details for the user.
@@ -82,9 +81,6 @@ pub(crate) enum Cause {
     Lapsed,
     /// There is no evidence that the fault lasted, because its rules could not be read back or a lookup timed out.
     Unverified,
-    /// A cause that only a later release knows.
-    #[serde(other)]
-    Other,
 }
 
 /// Whether a fault tested anything. The names are part of the session protocol.
@@ -114,7 +110,7 @@ impl FaultEvidence {
         }
     }
 
-    /// The matched packets, which are zero unless a program has met the fault. Released clients judge by these counts.
+    /// The matched packets, which are zero unless a program has met the fault. `count` returns these.
     pub(crate) fn hits(&self) -> Option<Packets> {
         self.packets.map(|packets| if self.hit_by.is_empty() { Packets::default() } else { packets })
     }
@@ -165,7 +161,7 @@ impl FaultEvidence {
                 vec![format!("{name} matched no packets that a program caused or noticed")]
             }
             (Verdict::Untested, Some(_)) => vec![format!("{name} matched no packets")],
-            (Verdict::Untested, None) => vec![format!("cannot read the packet counters of {name}")],
+            (Verdict::Untested, None) => vec![format!("{name} has no readable record of its hits")],
             (Verdict::EndedEarly | Verdict::Lost, _) => {
                 self.early_ends.iter().map(|end| format!("{name} ended early: {end}")).collect()
             }
@@ -277,12 +273,6 @@ impl EarlyEnd {
     }
 }
 
-impl fmt::Display for EarlyEnd {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -307,11 +297,5 @@ mod tests {
             );
             assert_eq!(evidence.problems("x").is_empty(), verdict == Verdict::Tested);
         }
-    }
-
-    #[test]
-    fn an_unknown_cause_from_a_later_release_is_an_early_end() {
-        let text = r#"{"packets":[1,1],"early_ends":[{"cause":"new","text":"x"}]}"#;
-        assert_eq!(serde_json::from_str::<FaultEvidence>(text).unwrap().verdict(), Verdict::EndedEarly);
     }
 }

@@ -35,7 +35,7 @@ pub(crate) struct InjectedPart<'a> {
     pub(crate) commit: Option<CommitResult>,
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct CommitResult {
     pub(crate) took: Duration,
     pub(crate) closed: Closed,

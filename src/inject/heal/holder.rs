@@ -37,7 +37,6 @@ pub(super) fn terminate_holder(place: &NetnsTarget, fault: &ActiveFault, owner: 
 /// would ignore the signal.
 pub(in crate::inject) fn wakeable_holder(place: &NetnsTarget, fault: &ActiveFault) -> Result<Option<ProcessId>> {
     let port = fault.owner.unwrap_or_default();
-    let is_too_old = fault.version.as_ref().is_none_or(|version| version.starts_with("0.2."));
     let reason = match table_owner(&place.ns, port)? {
         None if netfilter_socket(&place.ns, port)?.is_none() => return Ok(None),
         None => "a process that is not visible from this PID namespace".to_owned(),
@@ -45,7 +44,6 @@ pub(in crate::inject) fn wakeable_holder(place: &NetnsTarget, fault: &ActiveFaul
         Some(pid) if !program(pid).is_some_and(|path| is_playdead(&path)) => {
             format!("process {pid}, which uses the Rust library")
         }
-        Some(pid) if is_too_old => format!("process {pid}, an older playdead"),
         pid => return Ok(pid),
     };
     bail!("cannot replace {} {}: it is held by {reason}; end it there first", fault.name, in_place(&place.label))

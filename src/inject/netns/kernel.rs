@@ -6,6 +6,7 @@
 use std::sync::OnceLock;
 
 use anyhow::Result;
+use strum::IntoEnumIterator;
 
 use crate::error::Usage;
 use crate::fault::{Feature, KernelSupport};
@@ -35,7 +36,7 @@ pub(crate) fn detect(nft: &Nft) -> Result<KernelSupport> {
         return Ok(assumed);
     }
     // The kernel reports every message that it refuses, so one transaction tests all features.
-    let trials = Feature::ALL.map(|feature| (feature, feature_trial(feature)));
+    let trials: Vec<_> = Feature::iter().map(|feature| (feature, feature_trial(feature))).collect();
     let mut batch = Builder::new(1);
     for (_, trial) in &trials {
         batch.add(trial);

@@ -1,12 +1,12 @@
 //! The network namespaces in which faults are injected, and how they are selected.
 
 use std::collections::HashSet;
-use std::fmt;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Error, Result};
+use derive_more::Display;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
@@ -24,15 +24,19 @@ use crate::linux::process::cgroup;
 use crate::linux::snapshot::Snapshot;
 
 /// Selects a network namespace of this host. After a restart, the same selector can lead to another namespace.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum NetnsSelector {
     /// The namespace of the calling thread.
+    #[display("here")]
     Here,
     /// A name of `ip netns`, or an absolute path.
     NetNs(String),
+    #[display("pid {_0}")]
     Pid(ProcessId),
+    #[display("container {_0}")]
     Container(String),
+    #[display("pod {_0}")]
     Pod(String),
 }
 
@@ -65,18 +69,6 @@ impl NetnsSelector {
     /// Whether this is a container or a pod.
     pub(crate) fn is_container(&self) -> bool {
         matches!(self, Self::Container(_) | Self::Pod(_))
-    }
-}
-
-impl fmt::Display for NetnsSelector {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Here => f.write_str("here"),
-            Self::NetNs(name) => f.write_str(name),
-            Self::Pid(pid) => write!(f, "pid {pid}"),
-            Self::Container(name) => write!(f, "container {name}"),
-            Self::Pod(name) => write!(f, "pod {name}"),
-        }
     }
 }
 

@@ -80,5 +80,5 @@ fn is_engine_helper(pid: ProcessId) -> bool {
 
 /// An exiting process leaves the list of its cgroup before it becomes a zombie, but after it has lost its memory.
 fn has_address_space(pid: ProcessId) -> bool {
-    crate::linux::process::status_field(pid, "VmSize").is_some()
+    crate::linux::process::status(pid).is_some_and(|status| status.vmsize.is_some())
 }

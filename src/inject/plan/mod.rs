@@ -233,7 +233,7 @@ fn routes_to_peers(fault: &Fault, facts: &NetnsFacts, namespace: Namespace) -> R
         return Ok(routes);
     }
 
-    // An identical `dead-host` fault would drop the ping, and one of an earlier release would count it as a hit.
+    // An identical `dead-host` fault would drop the ping.
     let is_silenced = fault.stops_machines() && namespace.nftables.has_twin_of(fault)?;
     if !is_silenced {
         routes.measure_hops(namespace.snapshot)?;

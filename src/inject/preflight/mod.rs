@@ -13,7 +13,9 @@ use jiff::Timestamp;
 use super::fault_plan::{FaultPlan, FaultPlans, stamp};
 use crate::error::Usage;
 use crate::fault::partition::shares::NodeFacts;
-use crate::fault::{Fault, Gateway, Overrides, ProgramScope, ResolvedPeer, in_place, is_single, without_zone};
+use crate::fault::{
+    Fault, Gateway, Overrides, ProgramScope, ResolvedPeer, SocketOwner, in_place, is_single, without_zone,
+};
 use crate::id::ProcessId;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
 use crate::inject::plan::routing;
@@ -37,6 +39,12 @@ pub(crate) struct Approved {
 }
 
 impl Approved {
+    /// Whether the rules may miss the connections that the peers' local processes open.
+    pub(crate) fn guesses_process_sockets(&self) -> bool {
+        let mut with_processes = self.plans().filter(|plan| !plan.peer_pids.is_empty());
+        with_processes.any(|plan| matches!(plan.facts.processes, None | Some(SocketOwner::SharedUsers(..))))
+    }
+
     pub(crate) fn plans(&self) -> impl Iterator<Item = &FaultPlan> {
         self.plans.iter().map(|(plan, _)| plan)
     }

@@ -175,7 +175,7 @@ impl ActiveFault {
             proto: meta.proto,
             connections: meta.connections,
             scope: self.scope.clone(),
-            hit_check: if self.checks.is_some() { HitCheck::Reported } else { HitCheck::Off },
+            hit_check: HitCheck::Reported,
             allows_no_hits: self.allows_no_hits,
             lifetime,
             since: meta.since.clone(),

@@ -1,12 +1,12 @@
 //! The traffic that a fault has matched.
 
 use std::fmt::{self, Display, Formatter};
-use std::ops::Add;
 
+use derive_more::Add;
 use serde::{Deserialize, Serialize};
 
 /// One nftables counter.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, Add)]
 pub(crate) struct Hits {
     pub(crate) packets: u64,
     pub(crate) bytes: u64,
@@ -19,16 +19,8 @@ impl Hits {
     }
 }
 
-impl Add for Hits {
-    type Output = Self;
-
-    fn add(self, other: Self) -> Self {
-        Self { packets: self.packets + other.packets, bytes: self.bytes + other.bytes }
-    }
-}
-
 /// The counters for traffic to the peers and from them.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, Add)]
 pub(crate) struct BothHits {
     pub(crate) to: Hits,
     pub(crate) from: Hits,
@@ -50,16 +42,8 @@ impl BothHits {
     }
 }
 
-impl Add for BothHits {
-    type Output = Self;
-
-    fn add(self, other: Self) -> Self {
-        Self { to: self.to + other.to, from: self.from + other.from, checks: self.checks + other.checks }
-    }
-}
-
 /// Packets to the peers and from them. In JSON, a list of the two numbers.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, Add)]
 #[serde(from = "[u64; 2]", into = "[u64; 2]")]
 pub(crate) struct Packets {
     pub(crate) to: u64,
@@ -80,15 +64,7 @@ impl Packets {
 
     /// The sum of the known counts, or `None` if none is known.
     pub(crate) fn sum(counts: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
-        counts.into_iter().flatten().reduce(Add::add)
-    }
-}
-
-impl Add for Packets {
-    type Output = Self;
-
-    fn add(self, other: Self) -> Self {
-        Self { to: self.to + other.to, from: self.from + other.from }
+        counts.into_iter().flatten().reduce(std::ops::Add::add)
     }
 }
 

@@ -110,7 +110,7 @@ fn find_owners(nft: &Nft, tables: &mut [TableInfo]) -> Result<()> {
 
 fn parse_meta(name: &Name, comment: &str) -> Option<Meta> {
     let mut meta: Meta = comment.parse().ok()?;
-    // In tables of older releases, only the name distinguishes `dead-host --direction from` from a share.
+    // If the stored kind has no suffix, only the name distinguishes `dead-host --direction from` from a share.
     meta.partition.take_if(|extent| *extent == PartitionExtent::Unknown && name.is_default_of(meta.kind));
     Some(meta)
 }

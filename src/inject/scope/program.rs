@@ -49,7 +49,7 @@ impl Program {
         let (scope, cgroups) = match scope {
             ProgramScope::Command(pid) | ProgramScope::Pid(pid) => {
                 let missing = || Usage(format!("--scope {}: no such process", scope.flag_value()));
-                let is_thread = process::status_field(*pid, "Tgid") != Some(pid.to_string());
+                let is_thread = process::status(*pid).is_none_or(|status| status.tgid != status.pid);
                 let key = unique_process_key(*pid).filter(|_| !is_thread || matches!(scope, ProgramScope::Command(_)));
                 let scope = resolved(key.ok_or_else(missing)?);
                 let cgroups = ScopeCgroups::beneath(root, *pid, &scope)?;

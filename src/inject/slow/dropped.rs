@@ -1,13 +1,12 @@
 //! Counts the packets that a delay line drops.
 
-use std::ops::Add;
-
+use derive_more::Add;
 use serde::{Deserialize, Serialize};
 
 use crate::fault::{Note, joined};
 
 /// Dropped packets by cause.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, Add)]
 pub(crate) struct Dropped {
     /// They arrived faster than `--rate`, and the link's buffer was full.
     pub(crate) rate: u64,
@@ -35,18 +34,5 @@ impl Dropped {
         let causes = causes.iter().filter(|(count, _)| *count > 0).map(|(count, cause)| format!("{count} {cause}"));
         let causes = joined(causes, ", ");
         (self.total() > 0).then(|| Note::advice(format!("the slow link dropped packets: {causes}")))
-    }
-}
-
-impl Add for Dropped {
-    type Output = Self;
-
-    fn add(self, other: Self) -> Self {
-        Self {
-            rate: self.rate + other.rate,
-            mtu: self.mtu + other.mtu,
-            overflow: self.overflow + other.overflow,
-            unsent: self.unsent + other.unsent,
-        }
     }
 }

@@ -7,10 +7,11 @@ pub(super) mod naming;
 pub(super) mod restore;
 
 use std::collections::BTreeSet;
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{fmt, thread};
 
 use anyhow::{Context, Result, bail};
+use derive_more::Display;
 use ipnet::IpNet;
 
 use super::fault_plan::FaultPlan;
@@ -28,14 +29,8 @@ pub(crate) const RACE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// A fault that is to be replaced belongs to another socket.
-#[derive(Debug)]
+#[derive(Debug, Display)]
 pub(super) struct HeldByOther(String);
-
-impl fmt::Display for HeldByOther {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
 
 impl std::error::Error for HeldByOther {}
 

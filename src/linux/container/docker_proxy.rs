@@ -15,9 +15,7 @@ pub(crate) struct Proxy {
 impl Proxy {
     /// `None` if the process is no docker-proxy.
     pub(crate) fn of(pid: ProcessId) -> Option<Self> {
-        let line = process::read(pid, "cmdline")?;
-        let arguments: Vec<_> = String::from_utf8_lossy(&line).split('\0').map(Into::into).collect();
-        parse(&arguments)
+        parse(&process::strings(pid, "cmdline"))
     }
 
     /// Docker starts one proxy per IP family for a published port. They dial the same address, unless the container

@@ -8,9 +8,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use procfs_core::process::MountInfo;
 
 use super::find;
 use crate::id::ProcessId;
+use crate::linux::process::mounts;
 use crate::linux::process::table::ProcessTable;
 
 /// Directories that have no data, including those below them.
@@ -28,43 +30,41 @@ pub(crate) fn volatile_storage(name: &str) -> Result<Option<String>> {
     }
     let Some(pid) = container.pid() else { return Ok(None) };
 
-    let mounts = fs::read_to_string(format!("/proc/{pid}/mountinfo")).context("cannot read its mounts")?;
+    let mounts = mounts(format!("/proc/{pid}").as_ref()).context("cannot read its mounts")?;
     let processes = ProcessTable::default().with_descendants(&[pid], |_| false);
     let used: Vec<_> = processes.into_iter().flat_map(mounts_of_data_files).collect();
-    Ok(tmpfs_with_data(&mounts, &used).map(|path| format!("has its data on a tmpfs ({path})")))
+    Ok(tmpfs_with_data(&mounts, &used).map(|path| format!("has its data on a tmpfs ({})", path.display())))
 }
 
-/// `mounts` is in the format of `proc_pid_mountinfo(5)`, and `used` has the IDs of those with open data files.
-fn tmpfs_with_data<'a>(mounts: &'a str, used: &[String]) -> Option<&'a str> {
-    for line in mounts.lines() {
-        let Some((mount, file_system)) = line.split_once(" - ") else { continue };
-        let [id, _, _, root, path, options, ..] = mount.split(' ').collect::<Vec<_>>()[..] else { continue };
-        let is_in_memory = file_system.starts_with("tmpfs ") || file_system.starts_with("ramfs ");
+/// `used` has the IDs of the mounts with open data files.
+fn tmpfs_with_data<'a>(mounts: &'a [MountInfo], used: &[i32]) -> Option<&'a Path> {
+    for mount in mounts {
+        let is_in_memory = ["tmpfs", "ramfs"].contains(&mount.fs_type.as_str());
         // A bind mount of a directory on the host's tmpfs outlives the container.
-        if !is_in_memory || root != "/" || !options.starts_with("rw") {
+        if !is_in_memory || mount.root != "/" || !mount.mount_options.contains_key("rw") {
             continue;
         }
 
-        let has_data = if used.is_empty() { is_for_data(path) } else { used.iter().any(|used| used == id) };
+        let has_data = if used.is_empty() { is_for_data(&mount.mount_point) } else { used.contains(&mount.mnt_id) };
         if has_data {
-            return Some(path);
+            return Some(&mount.mount_point);
         }
     }
     None
 }
 
-fn is_for_data(path: &str) -> bool {
-    !TEMPORARY_DIRECTORIES.contains(&path)
-        && !SYSTEM_DIRECTORIES.iter().any(|system| Path::new(path).starts_with(system))
+fn is_for_data(path: &Path) -> bool {
+    !TEMPORARY_DIRECTORIES.map(Path::new).contains(&path)
+        && !SYSTEM_DIRECTORIES.iter().any(|system| path.starts_with(system))
 }
 
 /// The mount ID of each data file that the process has open for writing.
-fn mounts_of_data_files(pid: ProcessId) -> Vec<String> {
+fn mounts_of_data_files(pid: ProcessId) -> Vec<i32> {
     let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
     descriptors.filter_map(|entry| mount_of_data_file(pid, entry.file_name().to_str()?.parse().ok()?)).collect()
 }
 
-fn mount_of_data_file(pid: ProcessId, descriptor: i32) -> Option<String> {
+fn mount_of_data_file(pid: ProcessId, descriptor: i32) -> Option<i32> {
     let link = format!("/proc/{pid}/fd/{descriptor}");
     let metadata = fs::metadata(&link).ok()?;
     if descriptor <= libc::STDERR_FILENO || !metadata.is_file() || metadata.nlink() == 0 {
@@ -81,7 +81,7 @@ fn mount_of_data_file(pid: ProcessId, descriptor: i32) -> Option<String> {
     if flags & libc::O_ACCMODE == libc::O_RDONLY {
         return None;
     }
-    field("mnt_id:").map(str::to_owned)
+    field("mnt_id:")?.parse().ok()
 }
 
 #[cfg(test)]
@@ -104,8 +104,9 @@ mod tests {
             (&with_data, "", Some("/data")),
             (&with_data, "1", None),
         ] {
-            let used: Vec<_> = used.split_whitespace().map(String::from).collect();
-            assert_eq!(tmpfs_with_data(mounts, &used), expected, "{used:?}");
+            let used: Vec<_> = used.split_whitespace().map(|id| id.parse().unwrap()).collect();
+            let mounts: Vec<_> = mounts.lines().map(|line| MountInfo::from_line(line).unwrap()).collect();
+            assert_eq!(tmpfs_with_data(&mounts, &used), expected.map(Path::new), "{used:?}");
         }
     }
 }

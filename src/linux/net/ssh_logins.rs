@@ -49,9 +49,7 @@ fn server_sockets(processes: impl Iterator<Item = (ProcessId, Option<Stat>)>) ->
 
 /// Returns the local and remote address from the process's `SSH_CONNECTION`.
 fn ssh_connection(pid: ProcessId) -> Option<(SocketAddr, SocketAddr)> {
-    let environment = process::read(pid, "environ")?;
-    let variable = environment.split(|byte| *byte == 0).find_map(|line| line.strip_prefix(b"SSH_CONNECTION="))?;
-    parse_ends(std::str::from_utf8(variable).ok()?)
+    parse_ends(&process::variable(pid, "SSH_CONNECTION")?)
 }
 
 /// `CLIENT PORT SERVER PORT` (`sshd(8)`).

@@ -1,11 +1,11 @@
 //! The socket to `nf_tables` of one namespace: sends transactions, reads dumps.
 
-use std::fmt;
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::{Context, Result, anyhow, bail};
+use derive_more::Display;
 use nix::errno::Errno;
 use nix::sys::socket::{NetlinkAddr, SockProtocol, getsockname};
 use nix::sys::stat::fstat;
@@ -33,30 +33,20 @@ pub struct Nft {
 
 /// The kernel's reply to a transaction was lost, e.g. to a full socket buffer (`ENOBUFS`). The transaction may have
 /// been committed or refused.
-#[derive(Debug)]
+#[derive(Debug, Display)]
+#[display("lost the kernel's reply to an nftables transaction ({_0:?}); check `playdead status`")]
 pub struct Unanswered(Errno);
-
-impl fmt::Display for Unanswered {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "lost the kernel's reply to an nftables transaction ({:?}); check `playdead status`", self.0)
-    }
-}
 
 impl std::error::Error for Unanswered {}
 
 /// The kernel refused a transaction, and applied none of it.
-#[derive(Debug)]
+#[derive(Debug, Display)]
+#[display("{}", self.explain())]
 pub struct Refused {
     /// The kernel's reason.
     pub errno: Errno,
     /// What it refused, as nft text.
     pub what: String,
-}
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.explain().fmt(f)
-    }
 }
 
 impl std::error::Error for Refused {}

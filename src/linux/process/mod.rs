@@ -20,7 +20,6 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::iter::successors;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
@@ -28,7 +27,9 @@ use std::process::{Child, ExitStatus};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use nix::errno::Errno;
+use procfs_core::FromRead;
+use procfs_core::process::{MountInfo, Status};
+use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, WaitId, WaitIdOptions, pidfd_getfd, pidfd_open, waitid};
 use socket2::Socket;
 
 use self::child::poll_until;
@@ -60,10 +61,30 @@ pub fn read(pid: ProcessId, file: &str) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// The value of a field of `/proc/PID/status`.
-pub fn status_field(pid: ProcessId, name: &str) -> Option<String> {
-    let status = String::from_utf8_lossy(&read(pid, "status")?).into_owned();
-    status.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim().to_owned()))
+/// The entries of `cmdline` or `environ`.
+pub(crate) fn strings(pid: ProcessId, file: &str) -> Vec<String> {
+    String::from_utf8_lossy(&read(pid, file).unwrap_or_default()).split_terminator('\0').map(Into::into).collect()
+}
+
+/// A variable that the process was started with.
+pub(crate) fn variable(pid: ProcessId, name: &str) -> Option<String> {
+    strings(pid, "environ").iter().find_map(|entry| Some(entry.strip_prefix(name)?.strip_prefix('=')?.into()))
+}
+
+/// Parses a file in `/proc/PID`. Names in it need not be UTF-8.
+pub(crate) fn parse<T: FromRead>(pid: ProcessId, file: &str) -> Option<T> {
+    T::from_read(String::from_utf8_lossy(&read(pid, file)?).as_bytes()).ok()
+}
+
+/// The contents of `/proc/PID/status`.
+pub(crate) fn status(pid: ProcessId) -> Option<Status> {
+    parse(pid, "status")
+}
+
+/// The mounts of the process with this directory in `/proc`.
+pub(crate) fn mounts(process: &Path) -> io::Result<Vec<MountInfo>> {
+    let list = fs::read(process.join("mountinfo"))?;
+    Ok(String::from_utf8_lossy(&list).lines().filter_map(|line| MountInfo::from_line(line).ok()).collect())
 }
 
 /// The file that a process runs.
@@ -75,11 +96,7 @@ pub fn program(pid: ProcessId) -> Option<PathBuf> {
 pub(crate) fn is_session(pid: ProcessId) -> bool {
     let has_name = Stat::of(pid).is_some_and(|stat| ["playdead", "sudo"].contains(&stat.name.as_str()));
     let is_playdead = has_name || program(pid).is_some_and(|file| std::env::current_exe().is_ok_and(|own| own == file));
-    if !is_playdead {
-        return false;
-    }
-    let line = read(pid, "cmdline").unwrap_or_default();
-    line.split(|byte| *byte == 0).take_while(|argument| *argument != b"--").any(|argument| argument == b"session")
+    is_playdead && strings(pid, "cmdline").iter().take_while(|word| *word != "--").any(|word| word == "session")
 }
 
 /// Whether the process was started with this `NAME=VALUE` in its environment, and has not overwritten it.
@@ -116,29 +133,17 @@ pub struct Stat {
 impl Stat {
     /// Reads the status of a process.
     pub fn of(pid: ProcessId) -> Option<Self> {
-        Self::parse(&String::from_utf8_lossy(&read(pid, "stat")?))
+        let stat: procfs_core::process::Stat = parse(pid, "stat")?;
+        // The group and the session are -1 while the process is being reaped.
+        let [parent, group, session] =
+            [stat.ppid, stat.pgrp, stat.session].map(|id| ProcessId(id.max(0).unsigned_abs()));
+        let threads = stat.num_threads.try_into().ok()?;
+        Some(Self { name: stat.comm, state: stat.state, parent, group, session, threads, started: stat.starttime })
     }
 
     /// Whether all of its threads have exited.
     pub fn has_exited(&self) -> bool {
         matches!(self.state, 'Z' | 'X') && self.threads <= 1
-    }
-
-    /// `PID (NAME) STATE PARENT ...`, with the threads in field 20; a name may have parentheses and blanks, too.
-    fn parse(stat: &str) -> Option<Self> {
-        let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
-        let fields: Vec<_> = fields.split(' ').collect();
-        let number = |field: usize| fields.get(field - 3)?.parse().ok();
-        Some(Self {
-            name: name.to_owned(),
-            state: fields[0].chars().next()?,
-            parent: ProcessId(number(4)?),
-            // Both are -1 while the process is being reaped.
-            group: ProcessId(number(5).unwrap_or(0)),
-            session: ProcessId(number(6).unwrap_or(0)),
-            threads: number(20)?,
-            started: fields.get(22 - 3)?.parse().ok()?,
-        })
     }
 }
 
@@ -146,16 +151,10 @@ impl Stat {
 ///
 /// # Errors
 /// As `waitid(2)`.
-#[expect(unsafe_code, reason = "the waitid of nix fails if a real-time signal has killed the program")]
 pub fn peek_exit(child: &Child) -> io::Result<Option<ExitStatus>> {
-    // SAFETY: all zeros are a valid `siginfo_t`, which outlives the call. `waitid` sets the fields for SIGCHLD or none.
-    let (pid, code, status) = unsafe {
-        let mut info: libc::siginfo_t = std::mem::zeroed();
-        let flags = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
-        Errno::result(libc::waitid(libc::P_PID, child.id(), &raw mut info, flags))?;
-        (info.si_pid(), info.si_code, info.si_status())
-    };
-    Ok((pid != 0).then(|| ExitStatus::from_raw(if code == libc::CLD_EXITED { status << 8 } else { status })))
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    let Some(status) = waitid(WaitId::Pid(Pid::from_child(child)), options)? else { return Ok(None) };
+    Ok(status.exit_status().map(|code| code << 8).or(status.terminating_signal()).map(ExitStatus::from_raw))
 }
 
 /// A process, its parent, and so on.
@@ -237,17 +236,10 @@ pub(crate) fn copies_from(
     })
 }
 
-#[expect(unsafe_code, reason = "the calls have no safe wrapper")]
 fn copy(pid: ProcessId, descriptor: i32) -> io::Result<Socket> {
-    let own = |descriptor: libc::c_long| {
-        let descriptor = i32::try_from(Errno::result(descriptor)?).map_err(io::Error::other)?;
-        // SAFETY: the kernel has just created the descriptor, and nothing else owns it.
-        io::Result::Ok(unsafe { OwnedFd::from_raw_fd(descriptor) })
-    };
-    // SAFETY: the call takes only integers, and returns a new descriptor.
-    let process = own(unsafe { libc::syscall(libc::SYS_pidfd_open, pid.0, 0) })?;
-    // SAFETY: as above.
-    own(unsafe { libc::syscall(libc::SYS_pidfd_getfd, process.as_raw_fd(), descriptor, 0) }).map(Socket::from)
+    let pid = Pid::from_raw(pid.0.cast_signed()).ok_or(io::ErrorKind::InvalidInput)?;
+    let process = pidfd_open(pid, PidfdFlags::empty())?;
+    Ok(pidfd_getfd(process, descriptor, PidfdGetfdFlags::empty())?.into())
 }
 
 /// The process that owns the tables in `ns` that were made with `flags owner` by the netlink socket with the port id
@@ -289,8 +281,7 @@ fn netfilter_inode(list: &str, portid: u32) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Stat, netfilter_inode};
-    use crate::id::ProcessId;
+    use super::netfilter_inode;
 
     const LIST: &str = "\
 sk               Eth Pid        Groups   Rmem     Wmem     Dump  Locks    Drops    Inode
@@ -305,23 +296,5 @@ sk               Eth Pid        Groups   Rmem     Wmem     Dump  Locks    Drops 
         assert_eq!(netfilter_inode(LIST, 4021), Some(901));
         assert_eq!(netfilter_inode(LIST, 4_294_962_345), Some(902));
         assert_eq!(netfilter_inode(LIST, 402), None);
-    }
-
-    #[test]
-    fn a_process_may_be_called_anything() {
-        let rest = "77 76 0 -1 4194560 0 0 0 0 0 0 0 0 20 0 3 0 71542";
-        for name in ["sshd-session", "a) S 1 (b"] {
-            let stat = Stat {
-                name: name.into(),
-                state: 'T',
-                parent: ProcessId(12),
-                group: ProcessId(77),
-                session: ProcessId(76),
-                threads: 3,
-                started: 71542,
-            };
-            assert_eq!(Stat::parse(&format!("77 ({name}) T 12 {rest}")), Some(stat));
-        }
-        assert_eq!(Stat::parse("77"), None);
     }
 }

@@ -2,31 +2,21 @@
 
 use std::fs::{File, Permissions};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{FileExt, PermissionsExt};
 
-use nix::sys::memfd::{MFdFlags, memfd_create};
+use memchr::{memmem, memrchr};
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 
 const BLOCK_BYTES: u64 = 1 << 16;
 
-/// Creates a file without a name in `$TMPDIR`, or in memory if that is not possible. Unlike a pipe, it never blocks the
-/// program, and processes that the program leaves behind can keep writing to it.
+/// Creates a file without a name in `$TMPDIR`. Unlike a pipe, it never blocks the program, and processes that the
+/// program leaves behind can keep writing to it.
 pub(crate) fn unnamed_file() -> io::Result<File> {
-    on_disk().or_else(|_| in_memory())
-}
-
-fn on_disk() -> io::Result<File> {
-    // `O_EXCL` prevents the file from ever getting a name.
-    let flags = libc::O_TMPFILE | libc::O_EXCL;
-    let file = File::options().read(true).append(true).custom_flags(flags).open(std::env::temp_dir())?;
+    let file = tempfile::tempfile()?;
+    fcntl(&file, FcntlArg::F_SETFL(OFlag::O_APPEND))?;
     // A program that runs as another user must be able to open `/dev/stderr`.
     file.set_permissions(Permissions::from_mode(0o666))?;
     Ok(file)
-}
-
-fn in_memory() -> io::Result<File> {
-    // `vm.memfd_noexec` (Linux 6.3) can require this flag, and older kernels reject it.
-    let sealed = memfd_create("output", MFdFlags::MFD_CLOEXEC | MFdFlags::from_bits_retain(libc::MFD_NOEXEC_SEAL));
-    Ok(sealed.or_else(|_| memfd_create("output", MFdFlags::MFD_CLOEXEC))?.into())
 }
 
 /// Whether the file contains `text`. Ignores what is appended during the search.
@@ -41,9 +31,8 @@ pub(crate) fn contains_before(file: &File, text: &str, length: u64) -> io::Resul
     let stride = BLOCK_BYTES.max(overlap);
     let mut start = 0;
     loop {
-        // Valid UTF-8 cannot match across invalid bytes.
         let block = read(file, start, length.min(start + stride + overlap))?;
-        if text.is_empty() || block.utf8_chunks().any(|chunk| chunk.valid().contains(text)) {
+        if memmem::find(&block, text.as_bytes()).is_some() {
             return Ok(true);
         }
         start += stride;
@@ -56,10 +45,7 @@ pub(crate) fn contains_before(file: &File, text: &str, length: u64) -> io::Resul
 /// Returns the last non-blank line without trailing whitespace, truncated to 64 KiB.
 pub(crate) fn last_line(file: &File) -> io::Result<String> {
     let end = search_backwards(file, file.metadata()?.len(), |block| block.trim_ascii_end().len())?;
-    let after_newline = |block: &[u8]| {
-        // `contains` is much faster than `rposition`.
-        block.contains(&b'\n').then(|| block.iter().rposition(|byte| *byte == b'\n')).flatten().map_or(0, |at| at + 1)
-    };
+    let after_newline = |block: &[u8]| memrchr(b'\n', block).map_or(0, |at| at + 1);
     let start = search_backwards(file, end, after_newline)?;
     Ok(String::from_utf8_lossy(&read(file, start, end.min(start + BLOCK_BYTES))?).into_owned())
 }

@@ -9,19 +9,16 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use nix::errno::Errno;
 use nix::sys::prctl::set_no_new_privs;
 use nix::sys::signal::{SigHandler, Signal, signal};
 use nix::unistd::{
     Gid, Uid, User, geteuid, getgrouplist, getppid, getsid, setfsgid, setfsuid, setgid, setgroups, setsid, setuid,
 };
+use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities, set_thread_groups};
 
 use super::environment;
 use crate::linux::rights::Rights;
 use crate::linux::thread::on_own_thread;
-
-/// `_LINUX_CAPABILITY_VERSION_3`: sets of 64 bits, in two halves.
-const VERSION: u32 = 0x2008_0522;
 
 /// The privileges that a started program inherits from this process.
 #[derive(Debug, Clone, PartialEq)]
@@ -130,7 +127,9 @@ pub fn as_caller<T: Send>(open: impl FnOnce() -> T + Send) -> Result<T> {
 /// The IDs for file access are per thread, so this uses a temporary thread.
 pub(super) fn with_file_ids<T: Send>(uid: Uid, gid: Gid, groups: &[Gid], open: impl FnOnce() -> T + Send) -> Result<T> {
     on_own_thread("file access", || {
-        set_groups_of_thread(groups).with_context(|| format!("cannot switch to the groups of user {uid}"))?;
+        // `setgroups(2)` of the C library would change them for all threads.
+        let groups: Vec<_> = groups.iter().map(|group| rustix::process::Gid::from_raw(group.as_raw())).collect();
+        set_thread_groups(&groups).with_context(|| format!("cannot switch to the groups of user {uid}"))?;
         setfsgid(gid);
         // Changing the file system user ID also drops root's capabilities for files.
         setfsuid(uid);
@@ -138,30 +137,14 @@ pub(super) fn with_file_ids<T: Send>(uid: Uid, gid: Gid, groups: &[Gid], open: i
     })
 }
 
-/// `setgroups(2)` of the C library changes them for all threads.
-#[expect(unsafe_code, reason = "neither std nor nix nor libc has this system call for one thread")]
-fn set_groups_of_thread(groups: &[Gid]) -> nix::Result<()> {
-    let groups: Vec<_> = groups.iter().map(|group| group.as_raw()).collect();
-    // SAFETY: the array outlives the call, and its length is right.
-    Errno::result(unsafe { libc::syscall(libc::SYS_setgroups, groups.len(), groups.as_ptr()) }).map(drop)
-}
-
 /// A program that root executes regains its whole bounding set, unless `no_new_privs` is set.
 fn drop_capabilities() -> io::Result<()> {
-    set_capabilities(&[0; 6])?;
+    // The ambient set cannot exceed these.
+    let none = CapabilitySet::empty();
+    set_capabilities(None, CapabilitySets { effective: none, permitted: none, inheritable: none })?;
     if geteuid().is_root() {
         set_no_new_privs()?;
     }
-    Ok(())
-}
-
-/// `sets` has the effective, permitted and inheritable sets, in two halves. The ambient set cannot exceed them.
-#[expect(unsafe_code, reason = "neither std nor nix nor libc has capset(2)")]
-fn set_capabilities(sets: &[u32; 6]) -> io::Result<()> {
-    // PID 0 means the calling thread.
-    let header = [VERSION, 0];
-    // SAFETY: both arrays are laid out as the kernel reads them and outlive the call.
-    Errno::result(unsafe { libc::syscall(libc::SYS_capset, header.as_ptr(), sets.as_ptr()) })?;
     Ok(())
 }
 

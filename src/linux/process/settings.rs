@@ -7,7 +7,7 @@ use std::path::Path;
 use nix::unistd::{Gid, Uid, geteuid};
 
 use super::privilege::with_file_ids;
-use super::{read, status_field};
+use super::{status, strings};
 use crate::id::ProcessId;
 use crate::linux::file::{find_inside, path_of, read_regular};
 
@@ -21,20 +21,17 @@ pub(crate) fn mount_namespace(pid: ProcessId) -> Option<u64> {
 
 /// The program and its arguments. A title that the process has set, as Redis does, is split at its spaces.
 pub(crate) fn arguments(pid: ProcessId) -> Vec<String> {
-    match &strings(pid, "cmdline")[..] {
+    let mut arguments = strings(pid, "cmdline");
+    arguments.retain(|argument| !argument.is_empty());
+    match &arguments[..] {
         [title] => title.split_whitespace().map(Into::into).collect(),
-        arguments => arguments.to_vec(),
+        _ => arguments,
     }
 }
 
 /// The variables that the process was started with, as `NAME=VALUE`.
 pub(crate) fn environment(pid: ProcessId) -> Vec<String> {
     strings(pid, "environ")
-}
-
-fn strings(pid: ProcessId, file: &str) -> Vec<String> {
-    let bytes = read(pid, file).unwrap_or_default();
-    String::from_utf8_lossy(&bytes).split('\0').filter(|text| !text.is_empty()).map(Into::into).collect()
 }
 
 /// The text of a regular file, or of each one in a directory, at a path as the process sees it. The process chooses the
@@ -56,13 +53,11 @@ pub(crate) fn read_files(pid: ProcessId, path: &str) -> Vec<String> {
 
 /// Runs `open` with the file permissions of the process.
 fn as_process<T: Send>(pid: ProcessId, open: impl FnOnce() -> T + Send) -> Option<T> {
-    let ids =
-        |field| status_field(pid, field)?.split_whitespace().map(|id| id.parse().ok()).collect::<Option<Vec<_>>>();
-    // The last of the four IDs is the one for file access.
-    let uid = Uid::from_raw(*ids("Uid")?.last()?);
-    let gid = Gid::from_raw(*ids("Gid")?.last()?);
+    let status = status(pid)?;
+    let uid = Uid::from_raw(status.fuid);
     if uid == geteuid() {
         return Some(open());
     }
-    with_file_ids(uid, gid, &ids("Groups")?.into_iter().map(Gid::from_raw).collect::<Vec<_>>(), open).ok()
+    let groups: Vec<_> = status.groups.into_iter().map(Gid::from_raw).collect();
+    with_file_ids(uid, Gid::from_raw(status.fgid), &groups, open).ok()
 }

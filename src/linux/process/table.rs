@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use super::{Stat, ancestors, read, sockets};
+use super::{Stat, ancestors, sockets, strings};
 use crate::id::{Inode, NetnsId, ProcessId};
 use crate::linux::netns::NetNs;
 use crate::linux::thread::lock;
@@ -55,10 +55,7 @@ impl ProcessTable {
 
     /// The arguments of every process, starting with its program.
     pub(crate) fn command_lines(&self) -> impl Iterator<Item = (ProcessId, Vec<String>)> {
-        self.pids().iter().filter_map(|pid| {
-            let line = read(*pid, "cmdline")?;
-            Some((*pid, String::from_utf8_lossy(&line).split('\0').map(Into::into).collect()))
-        })
+        self.pids().iter().map(|pid| (*pid, strings(*pid, "cmdline")))
     }
 
     /// The processes in the namespace with this [ID](NetNs::id).

@@ -7,14 +7,13 @@
 //! A caller must never take a timeout to mean "not running". It may ignore a timeout if the query only supplies a name
 //! for a label or a hint.
 
-use std::fmt;
 use std::fs::File;
 use std::io::{self, PipeReader, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use derive_more::{Display, From};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll, ppoll};
 use nix::sys::signal::{Signal, killpg};
@@ -32,17 +31,12 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 1 << 20;
 const MAX_OUTPUT_MIB: usize = 256;
 
-/// The first file with this name in the directories of `PATH`.
-pub(crate) fn find_on_path(name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).map(|directory| directory.join(name)).find(|program| program.is_file())
-}
-
-#[derive(Debug)]
+#[derive(Debug, Display, From)]
 pub(crate) enum ToolError {
     /// The tool could not be started, or its output could not be read.
     Io(io::Error),
     /// The tool was killed. This proves nothing about what it was asked, and a change may still take effect.
+    #[display("{} did not respond within {} s", _0.program, _0.timeout.as_secs())]
     TimedOut(TimedOut),
 }
 
@@ -65,22 +59,7 @@ impl ToolError {
     }
 }
 
-impl fmt::Display for ToolError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Io(error) => error.fmt(f),
-            Self::TimedOut(hung) => write!(f, "{} did not respond within {} s", hung.program, hung.timeout.as_secs()),
-        }
-    }
-}
-
 impl std::error::Error for ToolError {}
-
-impl From<io::Error> for ToolError {
-    fn from(error: io::Error) -> Self {
-        Self::Io(error)
-    }
-}
 
 /// Whether a tool that hung has caused the error.
 pub(crate) fn is_timeout(error: &anyhow::Error) -> bool {

@@ -4,10 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use super::{read, status_field};
+use procfs_core::FromRead;
+use procfs_core::process::{Schedstat, Stat};
+
+use super::{parse, status};
 use crate::id::ProcessId;
 
 /// The unit of the times in `/proc/PID/stat`.
@@ -28,9 +31,10 @@ impl Usage {
         let mut usage = Self::default();
         for &pid in pids {
             usage.cpu += cpu_time(pid).unwrap_or_default();
-            usage.memory_kib += memory_kib(pid).unwrap_or_default();
+            usage.memory_kib += status(pid).and_then(|status| status.rssanon).unwrap_or_default();
             for thread in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten() {
-                usage.waits.insert(thread.path(), wait_time(&thread.path()).unwrap_or_default());
+                let wait = Schedstat::from_file(thread.path().join("schedstat")).map_or(0, |times| times.run_delay);
+                usage.waits.insert(thread.path(), Duration::from_nanos(wait));
             }
         }
         usage
@@ -46,20 +50,10 @@ impl Usage {
     }
 }
 
-/// The sum of `utime`, `stime`, `cutime` and `cstime`, which are the fields 14 to 17. The name is field 2.
 fn cpu_time(pid: ProcessId) -> Option<Duration> {
-    let stat = String::from_utf8_lossy(&read(pid, "stat")?).into_owned();
-    let (_, after_name) = stat.rsplit_once(") ")?;
-    after_name.split(' ').skip(11).take(4).map(|ticks| TICK.checked_mul(ticks.parse().ok()?)).sum()
-}
-
-fn wait_time(thread: &Path) -> Option<Duration> {
-    let schedstat = fs::read_to_string(thread.join("schedstat")).ok()?;
-    Some(Duration::from_nanos(schedstat.split(' ').nth(1)?.parse().ok()?))
-}
-
-fn memory_kib(pid: ProcessId) -> Option<u64> {
-    status_field(pid, "RssAnon")?.strip_suffix(" kB")?.parse().ok()
+    let stat: Stat = parse(pid, "stat")?;
+    let ticks = stat.utime + stat.stime + stat.cutime.unsigned_abs() + stat.cstime.unsigned_abs();
+    TICK.checked_mul(ticks.try_into().ok()?)
 }
 
 #[cfg(test)]

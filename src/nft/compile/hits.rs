@@ -20,7 +20,7 @@ use super::{
     Base, Chain, Compiler, FIRST, Failure, Family, Hook, Ip, Key, Order, Rule, Ruleset, Set, Stmt, Table, Verdict, Way,
     chain, mentions, rule, sets, when, with_extra,
 };
-use crate::fault::{CHECK_PORTS, Direction, HEALTH_CHECK_PORTS, HitCheck, Proto, SocketOwner, VERIFICATION_PORTS};
+use crate::fault::{CHECK_PORTS, Direction, HEALTH_CHECK_PORTS, Proto, SocketOwner, VERIFICATION_PORTS};
 
 /// Counts the TCP packets of playdead's own checks among those of the `to` counter.
 pub const CHECKS_TO: &str = "checks_to";
@@ -125,7 +125,7 @@ impl Compiler<'_> {
         // Each table that records slows down the commit. Container engines turn on forwarding before they
         // add a bridge.
         let may_bridge = self.facts.bridges_or_forwards();
-        if self.fault.hit_check == HitCheck::Off || (table.family == Family::Bridge && !may_bridge) {
+        if table.family == Family::Bridge && !may_bridge {
             return;
         }
         let mut added = Vec::new();
@@ -153,20 +153,16 @@ impl Compiler<'_> {
 
     /// Matches what health checks send, so that they use up no limit that the fault applies to the test's packets.
     pub(super) fn sent_by_health_check(&self) -> Option<Vec<Stmt>> {
-        self.recognizes_checks().then(|| vec![is_tcp(), is_among(Key::Sport, HEALTH_CHECK_PORTS)])
+        self.fault.can_recognize_checks().then(|| vec![is_tcp(), is_among(Key::Sport, HEALTH_CHECK_PORTS)])
     }
 
     /// Records the packets that may wait for a peer's MAC address, and then never reach a rule that counts.
     pub(super) fn record_attempts(&self) -> Option<Chain> {
-        if self.fault.hit_check == HitCheck::Off || !self.silences_neighbours() {
+        if !self.silences_neighbours() {
             return None;
         }
         let to_peers = with_extra(self.matches(Way::To), Some(&self.oif_is_lo(Order::Ne)));
         Some(chain("attempts", Some(Hook::Postrouting(FIRST)), when(&to_peers, &goto(RECORD))))
-    }
-
-    fn recognizes_checks(&self) -> bool {
-        self.fault.hit_check != HitCheck::Off && self.fault.can_recognize_checks()
     }
 
     /// Makes each rule that counts jump to the recording. Returns the chains that this needs, in the order of their use.
@@ -192,7 +188,7 @@ impl Compiler<'_> {
 
     fn entry_rules(&self, way: Way, family: Family) -> Vec<Rule> {
         let mut rules = Vec::new();
-        if self.recognizes_checks() {
+        if self.fault.can_recognize_checks() {
             let counter = if way == Way::To { CHECKS_TO } else { CHECKS_FROM };
             rules.extend(when(&self.check_packets(), &Stmt::Count(counter)));
         }
@@ -258,7 +254,7 @@ impl Compiler<'_> {
     fn record_rules(&self, table: &Table) -> Vec<Rule> {
         let ips = self.matched_ips();
         let mut rules = Vec::new();
-        if self.recognizes_checks() {
+        if self.fault.can_recognize_checks() {
             if self.sees_neighbour_requests(table.family) {
                 for ip in &ips {
                     rules.push(rule([is_tcp(), is_among(Key::Sport, CHECK_PORTS), Recorded::OwnCheck.add(*ip)]));

@@ -23,7 +23,7 @@ pub(super) fn comment(text: &str) -> Vec<u8> {
     tlv(COMMENT, &text)
 }
 
-/// The user data of a table. The comment must come first, because earlier releases read only the first entry.
+/// The user data of a table.
 pub(super) fn table_userdata(table: &Table) -> Vec<u8> {
     let bounds = table.bounds.iter().flat_map(|bounds| tlv(BOUNDS, &[bounds.as_bytes(), &[0]].concat()));
     let holder = table.holder.iter().flat_map(|holder| tlv(HOLDER, format!("{holder}\0").as_bytes()));

@@ -4,6 +4,7 @@ mod foreign;
 
 use anyhow::{Context, Error, Result};
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
 use super::targets::Targets;
 use crate::cluster::{LOGIN_TIMEOUT, Node};
@@ -22,8 +23,9 @@ use crate::nft::compile;
 use crate::nft::encode::Builder;
 use crate::session::protocol::Request;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "kebab-case")]
 pub(crate) enum Severity {
     Ok,
     /// A feature is degraded, or works only in some cases.
@@ -34,11 +36,7 @@ pub(crate) enum Severity {
 
 impl Severity {
     pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Limited => "limited",
-            Self::Missing => "missing",
-        }
+        self.into()
     }
 }
 
@@ -90,7 +88,7 @@ pub(crate) fn examine(target: &NetnsTarget) -> Result<Vec<Finding>> {
 
 /// Skips `hello`, which fails without the privileges that doctor checks.
 fn examine_remote(node: &Node) -> Result<Vec<Finding>> {
-    Ok(labelled(node.start_session()?.request(&Request::Doctor, LOGIN_TIMEOUT)?, &node.name))
+    Ok(labelled(node.start_session(LOGIN_TIMEOUT)?.call(&Request::Doctor, LOGIN_TIMEOUT)?, &node.name))
 }
 
 fn labelled(findings: Vec<Finding>, place: &str) -> Vec<Finding> {

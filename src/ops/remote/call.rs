@@ -7,11 +7,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{LOGIN_TIMEOUT, Node};
-use crate::error::{Missing, is_of};
 use crate::fault::Name;
 use crate::linux::thread::at_once;
 use crate::ops::request::{HealRequest, ProbeRequest, RenewRequest};
-use crate::session::{Capability, REPLY_TIMEOUT};
 
 #[derive(Serialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
@@ -28,9 +26,7 @@ pub(crate) enum Operation<'a> {
 pub(crate) struct SessionReport<Document> {
     pub(crate) text: String,
     pub(crate) document: Document,
-    #[serde(default)]
     pub(crate) notes: Vec<String>,
-    #[serde(default)]
     pub(crate) code: u8,
 }
 
@@ -40,20 +36,10 @@ pub(crate) fn call<D: DeserializeOwned>(
     operation: &Operation,
     timeout: Duration,
 ) -> Result<SessionReport<D>> {
-    let mut report = exchange(node, operation, timeout).with_context(|| node.name.clone())?;
-    report.notes.iter_mut().for_each(|note| *note = format!("{}: {note}", node.name));
-    Ok(report)
-}
-
-fn exchange<D: DeserializeOwned>(node: &Node, operation: &Operation, timeout: Duration) -> Result<SessionReport<D>> {
-    let mut session = node.open_public_session(LOGIN_TIMEOUT)?;
-    let mut report: SessionReport<D> = session.call(operation, timeout)?;
-    // An old host reports success while a fault that it overlooks stays active.
-    if matches!(operation, Operation::Heal(_) | Operation::Status {})
-        && let Err(error) = session.require(Capability::UnrecognizedFaults, REPLY_TIMEOUT)
-        && is_of::<Missing>(&error)
-    {
-        report.notes.push(error.to_string());
+    let exchange = || node.open_session(LOGIN_TIMEOUT)?.0.call(operation, timeout);
+    let mut report: SessionReport<D> = exchange().with_context(|| node.name.clone())?;
+    for note in &mut report.notes {
+        *note = format!("{}: {note}", node.name);
     }
     Ok(report)
 }

@@ -9,10 +9,8 @@ use jiff::Timestamp;
 
 use super::node_fault::RemotePart;
 use crate::error::{ErrorReport, NameTaken, is_of};
-use crate::fault::{Note, NoteKind};
-use crate::inject::{
-    Backend, CommitResult, Dropped, FaultEvidence, FaultView, HealedFault, HostCommit, Injected, InjectedPart,
-};
+use crate::fault::Note;
+use crate::inject::{Backend, Dropped, FaultEvidence, FaultView, HealedFault, HostCommit, Injected, InjectedPart};
 use crate::linux::thread::at_once;
 use crate::linux::timer;
 use crate::session::REPLY_TIMEOUT;
@@ -89,11 +87,7 @@ impl Backend for RemoteFault {
             namespace: Some(part.namespace.clone()),
             fault: Cow::Borrowed(&part.plan.fault),
             has_rules: part.has_rules(),
-            commit: part.committed.as_ref().map(|committed| CommitResult {
-                took: committed.took,
-                closed: committed.closed.clone(),
-                replaced: committed.replaced.clone(),
-            }),
+            commit: part.committed.as_ref().map(|committed| committed.result.clone()),
         });
         let hosts = self.parts.iter().map(|part| HostCommit {
             node: part.node.name.clone(),
@@ -194,11 +188,9 @@ impl Backend for RemoteFault {
 
 /// A gap keeps its text, because the host's evidence repeats it.
 fn add_notes(notes: &mut Vec<Note>, host: &str, reply: &Committed) {
-    for (index, text) in reply.notes.iter().enumerate() {
-        let kind = reply.note_kinds.get(index).copied().unwrap_or(NoteKind::Unknown);
-        let mut note = Note { kind, text: text.clone() };
+    for mut note in reply.notes.iter().cloned() {
         if !note.is_gap() {
-            note.text = format!("{host}: {text}");
+            note.text = format!("{host}: {note}");
         }
         if !notes.contains(&note) {
             notes.push(note);

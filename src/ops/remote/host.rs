@@ -1,9 +1,9 @@
 //! Logs in to the hosts of a fault, and measures their clocks.
 
-use std::fmt;
 use std::time::Duration;
 
 use anyhow::Result;
+use derive_more::Display;
 
 use crate::cluster::{LOGIN_TIMEOUT, Node};
 use crate::error::{Missing, NameTaken, Usage, is_of, needs_sudo};
@@ -45,18 +45,14 @@ impl Host {
                 clock = Clock { ahead_ns: i128::from(remote) - i128::from(nanos(sent + round_trip / 2)), round_trip };
             }
         }
-        log::debug!(
-            "{}: playdead {}, round trip {:.1} ms",
-            node.name,
-            hello.version,
-            clock.round_trip.as_secs_f64() * 1e3
-        );
+        log::debug!("{}: round trip {:.1} ms", node.name, clock.round_trip.as_secs_f64() * 1e3);
         Ok(Self { node: node.clone(), session, hello, clock })
     }
 }
 
 /// Some nodes cannot take part in a fault, so nothing was changed anywhere.
-#[derive(Debug)]
+#[derive(Debug, Display)]
+#[display("{summary}")]
 pub(crate) struct NodeFailures {
     summary: String,
     /// One line per node.
@@ -64,12 +60,6 @@ pub(crate) struct NodeFailures {
     pub(crate) exit_code: u8,
     /// Whether sudo is the remedy for one of the nodes.
     pub(crate) needs_sudo: bool,
-}
-
-impl fmt::Display for NodeFailures {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.summary)
-    }
 }
 
 impl std::error::Error for NodeFailures {}

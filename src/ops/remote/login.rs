@@ -21,34 +21,28 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
 const SSH_PORT: u16 = 22;
 
 /// The host's lockout guard protects the connection of `via`, which only a held fault needs. For any other fault, a
-/// refusal by that guard shows that the login is cut, and works with the hosts of every release.
+/// refusal by that guard shows that the login is cut.
 pub(super) fn prepare(mut host: Host, mut part: Part, lifetime: Lifetime) -> Result<RemotePart> {
     if host.node.via().is_none() || lifetime == Lifetime::Held {
         let plan = request_plan(&mut host, &part)?;
         return Ok(RemotePart::new(host, plan));
     }
 
-    allow_lockout(&mut part, false);
+    part.allow_lockout = false;
     match request_plan(&mut host, &part) {
         Err(error) if is_of::<Usage>(&error) => log::debug!("{}: {error:#}", host.node.name),
         plan => return Ok(RemotePart::new(host, plan?)),
     }
 
-    allow_lockout(&mut part, true);
+    part.allow_lockout = true;
     let plan = request_plan(&mut host, &part)?;
     let mut prepared = RemotePart::new(host, plan);
     prepared.is_cut_off = disrupts_open_connections(&prepared.plan.fault);
     Ok(prepared)
 }
 
-fn allow_lockout(part: &mut Part, is_allowed: bool) {
-    if let Some(request) = &mut part.fault {
-        request.allow_lockout = is_allowed;
-    }
-}
-
 fn request_plan(host: &mut Host, part: &Part) -> Result<PrepareReply> {
-    host.session.request(&Request::Prepare(Box::new(part.clone())), PREPARE_TIMEOUT)
+    host.session.call(&Request::Prepare(Box::new(part.clone())), PREPARE_TIMEOUT)
 }
 
 /// Marks the parts whose `via` has a connection from this namespace that any part cuts.

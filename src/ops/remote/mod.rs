@@ -5,7 +5,7 @@
 //!
 //! With only `--for`, the lease is the fault's duration. Other faults have a short lease that the controller renews, so
 //! they must not cut the connection. Every host must confirm its commit, unless the fault cuts its login (see `login`).
-//! A host that has stalled until the rollback no longer commits. Releases up to 0.5.0 do, and the lease ends that fault.
+//! A host that has stalled until the rollback no longer commits.
 
 mod call;
 mod fault;

@@ -49,7 +49,7 @@ pub(super) struct RemotePart {
 
 impl RemotePart {
     pub(super) fn new(Host { node, session, hello, clock }: Host, plan: PrepareReply) -> Self {
-        let facts = NodeFacts { name: node.name.clone(), ..hello.facts() };
+        let facts = NodeFacts { name: node.name.clone(), ..hello.facts };
         Self {
             node,
             namespace: hello.namespace,
@@ -154,7 +154,7 @@ impl RemotePart {
         }
         // The node may be reachable again although the session is lost.
         let request = HealRequest { names: vec![name.to_string()], ..HealRequest::default() }.for_host();
-        let healed = (self.node.start_session())
+        let healed = (self.node.start_session(2 * REPLY_TIMEOUT))
             .and_then(|mut session| session.call::<IgnoredAny>(&Operation::Heal(&request), 2 * REPLY_TIMEOUT));
         let end = if was_renewed { format!("within {} s", HELD_LEASE.as_secs()) } else { format!("at {lease_ends}") };
         healed.map_err(|error| anyhow!("cannot heal {name} on {node} ({error:#}); the fault expires {end}"))?;
@@ -180,7 +180,7 @@ impl RemotePart {
         // Another login would only time out too.
         ensure!(!self.is_unresponsive(), "{} does not reply", self.node.name);
         let (_, hello) = self.node.open_session(REPLY_TIMEOUT)?;
-        Ok(hello.facts())
+        Ok(hello.facts)
     }
 }
 

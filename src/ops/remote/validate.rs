@@ -1,13 +1,12 @@
 //! Lets remote hosts compile and validate their parts of a fault.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 
 use super::fault::RemoteFault;
 use super::host::{Host, on_all};
-use super::host_plan::share_as_request;
 use super::login;
 use super::naming::{free_name, retry_while_taken};
 use super::node_fault::{HELD_LEASE, RemotePart};
@@ -15,10 +14,10 @@ use crate::cluster::Node;
 use crate::error::Usage;
 use crate::fault::partition::shares::is_routable;
 use crate::fault::{
-    FaultRequest, LeftToOtherTargets, Lifetime, MacAddresses, Partition, PartitionRequest, PeerSpec, ResolvedRequest,
+    Fault, FaultRequest, LeftToOtherTargets, Lifetime, Partition, PartitionRequest, PeerSpec, ResolvedRequest,
 };
 use crate::inject::{check_remote_lockout, partition_faults};
-use crate::session::protocol::{Part, PrepareReply};
+use crate::session::protocol::{Part, PartRules, PrepareReply, Share};
 
 /// Parts that have passed the safety checks of their hosts and of this one. Dropping the plan changes nothing.
 pub(crate) struct RemotePlan {
@@ -64,20 +63,14 @@ fn fault_parts(
     hosts.retain(|host| namespaces.insert(host.hello.namespace.clone()));
     // A held fault is a lease on its host, which an identical fault would restart.
     let separate = request.separate || request.lifetime == Lifetime::Held;
-    let fault = Some(FaultRequest { separate: false, ..request.clone() });
-    let part = |left_to_others| Part {
-        fault: fault.clone(),
-        gone: Vec::new(),
-        partition: None,
-        allow_host_network: request.allow_host_network,
-        separate,
-        left_to_others,
-        allows_no_hits,
-        machines: resolved.machines.clone(),
-        macs: MacAddresses::default(),
+    let part = |left_to_others| {
+        let request = FaultRequest { separate, ..request.clone() };
+        let allow_lockout = request.allow_lockout;
+        let rules = PartRules::Fault(ResolvedRequest { request, left_to_others, ..resolved.clone() });
+        Part { rules: Some(rules), gone: Vec::new(), lease, allow_lockout, allows_no_hits }
     };
     let parts = divide(request, &hosts).into_iter().map(part);
-    prepare_all(hosts.into_iter().zip(parts).collect(), request.lifetime, lease)
+    prepare_all(hosts.into_iter().zip(parts).collect(), request.lifetime)
 }
 
 /// Returns what each host leaves to the others: nothing if they may resolve a peer differently.
@@ -86,7 +79,7 @@ fn divide(request: &FaultRequest, hosts: &[Host]) -> Vec<LeftToOtherTargets> {
     let Some(peers) = request.is_divided_between_targets().then(peers).flatten() else {
         return vec![LeftToOtherTargets::default(); hosts.len()];
     };
-    let addresses = |host: &Host| host.hello.facts().devices.into_iter().flatten().filter(is_routable).collect();
+    let addresses = |host: &Host| host.hello.facts.devices.concat().into_iter().filter(is_routable).collect();
     LeftToOtherTargets::divide(request, &peers.concat(), &hosts.iter().map(addresses).collect::<Vec<_>>())
 }
 
@@ -119,7 +112,7 @@ fn partition_parts(
         node.location.is_some() && (overrides.replace || cuts.iter().any(is_involved))
     };
     let mut hosts = Host::connect_all(&nodes.iter().filter(needs_login).cloned().collect::<Vec<_>>())?;
-    let found = |node: &Node| hosts.iter().find(|host| host.node == *node).map(|host| host.hello.facts());
+    let found = |node: &Node| hosts.iter().find(|host| host.node == *node).map(|host| host.hello.facts.clone());
     let facts: Vec<_> = nodes.iter().map(|node| node.facts(found(node).unwrap_or_default())).collect();
     let mut faults = partition_faults(request, partition, &facts, &vec![None; nodes.len()])?;
     let separate = request.lifetime == Lifetime::Held && request.name.is_none() && !overrides.replace;
@@ -141,28 +134,22 @@ fn partition_parts(
             .filter(|(_, blocked)| share.peers.iter().any(|peer| blocked.contains(&peer.net.addr())));
         replaced.extend(overlapping.map(|(name, _)| name.clone()));
     }
+    let allow_lockout = overrides.allow_lockout;
     let mut parts = Vec::new();
     for (host, share) in shares {
-        let fault = (!share.peers.is_empty()).then(|| share_as_request(&share, overrides));
-        let gone: Vec<_> = replaced.iter().cloned().chain(fault.is_none().then_some(share.name)).collect();
-        if fault.is_some() || host.hello.partitions.iter().any(|(name, _)| gone.contains(name)) {
-            parts.push((
-                host,
-                Part {
-                    fault,
-                    gone,
-                    partition: share.partition,
-                    allow_host_network: overrides.allow_host_network,
-                    separate,
-                    left_to_others: LeftToOtherTargets::default(),
-                    allows_no_hits,
-                    machines: BTreeSet::new(),
-                    macs: share.macs,
-                },
-            ));
+        let Fault { name, peers: blocked, macs, proto, partition, .. } = share;
+        let mut part = Part { rules: None, gone: replaced.clone(), lease, allow_lockout, allows_no_hits };
+        if blocked.is_empty() {
+            part.gone.push(name);
+        } else {
+            let share = Share { name, needs_free_name: separate, blocked, macs, proto, partition, overrides };
+            part.rules = Some(PartRules::Share(share));
+        }
+        if part.rules.is_some() || host.hello.partitions.iter().any(|(name, _)| part.gone.contains(name)) {
+            parts.push((host, part));
         }
     }
-    prepare_all(parts, request.lifetime, lease)
+    prepare_all(parts, request.lifetime)
 }
 
 fn lease_for(lifetime: Lifetime) -> Result<Duration> {
@@ -175,9 +162,8 @@ fn lease_for(lifetime: Lifetime) -> Result<Duration> {
     }
 }
 
-fn prepare_all(parts: Vec<(Host, Part)>, lifetime: Lifetime, lease: Duration) -> Result<Vec<RemotePart>> {
-    let tasks =
-        parts.into_iter().map(|(host, part)| (host.node.name.clone(), move || prepare(host, part, lifetime, lease)));
+fn prepare_all(parts: Vec<(Host, Part)>, lifetime: Lifetime) -> Result<Vec<RemotePart>> {
+    let tasks = parts.into_iter().map(|(host, part)| (host.node.name.clone(), move || prepare(host, part, lifetime)));
     let mut parts = on_all(tasks)?;
     if lifetime != Lifetime::Held
         && let Err(error) = login::mark_cut_off(&mut parts)
@@ -187,11 +173,8 @@ fn prepare_all(parts: Vec<(Host, Part)>, lifetime: Lifetime, lease: Duration) ->
     Ok(parts)
 }
 
-fn prepare(host: Host, mut part: Part, lifetime: Lifetime, lease: Duration) -> Result<RemotePart> {
-    let guards_caller = part.fault.as_ref().is_some_and(|request| !request.allow_lockout);
-    if let Some(request) = &mut part.fault {
-        request.lifetime = Lifetime::Lease(lease);
-    }
+fn prepare(host: Host, part: Part, lifetime: Lifetime) -> Result<RemotePart> {
+    let guards_caller = part.rules.is_some() && !part.allow_lockout;
     let mut prepared = login::prepare(host, part, lifetime)?;
     prepared.plan.fault.lifetime = lifetime;
     if guards_caller {

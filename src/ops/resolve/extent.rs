@@ -10,8 +10,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use anyhow::{Result, bail};
 
-use crate::cluster::{Cluster, Node, ResolvedNode};
+use crate::cluster::{Cluster, Node, NodeLocation, ResolvedNode};
 use crate::error::Usage;
+use crate::fault::partition::shares::is_routable;
 use crate::fault::{FaultRequest, Host, Note, PeerSpec, Ports, ResolvedRequest};
 use crate::inject::connects_from_other_address;
 use crate::linux::snapshot::Snapshot;
@@ -22,7 +23,7 @@ const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6
 
 /// Adds the ports of the nodes that stand for processes, and lists those that stand for machines. Returns notes on the
 /// other nodes that fail too.
-pub(super) fn resolve(cluster: &Cluster, targets: &Targets, extent: &mut ResolvedRequest) -> Result<Vec<Note>> {
+pub(super) fn resolve(cluster: &Cluster, extent: &mut ResolvedRequest) -> Result<Vec<Note>> {
     let request = &mut extent.request;
     let is_whole_node =
         |peer: &PeerSpec| peer.ports.is_none() && peer.name().is_some_and(|name| cluster.has_name(name));
@@ -42,8 +43,7 @@ pub(super) fn resolve(cluster: &Cluster, targets: &Targets, extent: &mut Resolve
         };
         let layout = Layout::of(node, cluster, &resolved);
 
-        // Protocol 5 cannot tell a remote host that ports stand for a process.
-        if layout.is_process() && matches!(targets, Targets::Local(_)) {
+        if layout.is_process() {
             extent.names_processes = true;
             peers.extend(cluster.with_current_ports(node)?.ports().into_iter().map(|port| at_port(&peer, port)));
             if layout.has_own_addresses() {
@@ -140,11 +140,16 @@ impl<'a> Layout<'a> {
 
         let mut colocated = Vec::new();
         for other in cluster.nodes().iter().filter(|other| other.name != node.name) {
+            let mut common = other.addresses.iter().filter(|address| node.addresses.contains(address));
             let is_beside = match (&node.location, &other.location) {
+                // Two prefixes may log in to one host.
+                (Some(NodeLocation::Via(own)), Some(NodeLocation::Via(others))) => {
+                    own == others || common.any(is_routable)
+                }
                 (Some(own), Some(others)) => {
                     own == others || (namespace.is_some() && namespace_of(&other.name) == namespace)
                 }
-                _ => other.addresses.iter().any(|address| node.addresses.contains(address)),
+                _ => common.next().is_some(),
             };
             if is_beside {
                 colocated.push(other);

@@ -34,7 +34,7 @@ pub(crate) fn prepare_fault(
     let mut context = context_of(cluster);
     context.notes.extend(extent::check_with(cluster, &targets, request)?);
     let mut resolved = ResolvedRequest::without_nodes(request.clone());
-    context.notes.extend(extent::resolve(cluster, &targets, &mut resolved)?);
+    context.notes.extend(extent::resolve(cluster, &mut resolved)?);
     resolved.request = substitute_nodes(cluster, resolved.request, remote_nodes)?;
 
     let plans = match targets {

@@ -6,11 +6,11 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Access, ExportedCluster};
-use crate::fault::{Lifetime, ProgramScope};
+use crate::fault::ProgramScope;
 use crate::id::ProcessId;
 use crate::inject::NetnsSelector;
 use crate::ops::request::{HealRequest, HealthRequest, ProbeCall, RenewRequest, Subjects};
-use crate::ops::request::{Injection, ObserveRequest, PrepareOptions, Subject};
+use crate::ops::request::{Injection, ObserveRequest, PrepareOptions};
 use crate::ops::targets::{SearchSelector, TargetSelector};
 
 /// Each call runs the method of the same name of an `Executor`, a `Prepared` or a `HealthWatch`.
@@ -23,7 +23,7 @@ pub(crate) enum Call {
         etcd_access: Box<Access>,
         verbose: bool,
     },
-    Prepare(Box<PrepareCall>),
+    Prepare(Box<Injection>, PrepareOptions),
     Describe,
     Validate,
     /// Returns the fault's id, its description and its notes.
@@ -81,52 +81,17 @@ pub(crate) enum ObserverCall {
     End,
 }
 
-/// An injection, with what the frozen JSON form of its request cannot express.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(crate) struct PrepareCall {
-    injection: Injection,
-    #[serde(default)]
-    options: PrepareOptions,
-    #[serde(default)]
-    allow_host_network: bool,
-    #[serde(default)]
-    lasts_until_healed: bool,
-}
-
-impl PrepareCall {
-    pub(in crate::ops) fn new(injection: Injection, options: PrepareOptions) -> Self {
-        let allow_host_network =
-            matches!(&injection.subject, Subject::Fault { request, .. } if request.allow_host_network);
-        Self { lasts_until_healed: injection.lifetime() == Lifetime::Open, injection, options, allow_host_network }
-    }
-
-    pub(crate) fn into_parts(self) -> (Injection, PrepareOptions) {
-        let Self { mut injection, options, allow_host_network, lasts_until_healed } = self;
-        if let Subject::Fault { request, .. } = &mut injection.subject {
-            request.allow_host_network = allow_host_network;
-        }
-        if lasts_until_healed {
-            injection.set_lifetime(Lifetime::Open);
-        }
-        (injection, options)
-    }
-}
-
 impl Call {
     /// Every namespace that the call names, apart from the nodes of [`Open`](Self::Open). The root session refuses
     /// paths among them, so the patterns name every field: a new one must not compile until it is considered here.
     pub(crate) fn selectors(&self) -> Vec<TargetSelector> {
         let with_origins = |selectors: &[TargetSelector], probe: &ProbeCall| {
-            let ProbeCall { from, request: _, of_all_faults: _ } = probe;
+            let ProbeCall { from, request: _ } = probe;
             let from = from.iter().map(|name| TargetSelector::Namespace(NetnsSelector::NetNs(name.clone())));
             selectors.iter().cloned().chain(from).collect()
         };
         match self {
-            Self::Prepare(call) => {
-                let PrepareCall { injection, options: _, allow_host_network: _, lasts_until_healed: _ } = &**call;
-                injection.selectors().to_vec()
-            }
+            Self::Prepare(injection, _) => injection.selectors().to_vec(),
             Self::Status(search) | Self::Heal(search, _) | Self::Renew(search, _) => search.selectors().to_vec(),
             Self::Probe(selectors, probe) => with_origins(selectors, probe),
             Self::Verify(search, probe) => with_origins(search.selectors(), probe),

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 
 use super::{Call, FaultCall, Sudo};
-use crate::fault::{Lifetime, Note};
+use crate::fault::Note;
 use crate::inject::{Backend, EarlyEnd, FaultEvidence, FlapEvent, HealedFault, Injected};
 use crate::session::sudo::RootSession;
 
@@ -39,12 +39,10 @@ impl Drop for Holding {
 }
 
 impl SudoFault {
-    /// Commits the prepared fault. `lifetime` is that of its request.
-    pub(in crate::ops) fn commit(sudo: Sudo, at: Option<Timestamp>, lifetime: Lifetime) -> Result<Self> {
+    /// Commits the prepared fault.
+    pub(in crate::ops) fn commit(sudo: Sudo, at: Option<Timestamp>) -> Result<Self> {
         let holding = Some(Holding::begin(&sudo));
-        let (id, mut injected, notes): (_, Injected, _) = sudo.call(&Call::Commit { at })?;
-        // JSON has one value for "held" and "until healed".
-        injected.parts.iter_mut().for_each(|part| part.fault.to_mut().lifetime = lifetime);
+        let (id, injected, notes) = sudo.call(&Call::Commit { at })?;
         Ok(Self { sudo, id, injected, notes, holding })
     }
 

@@ -11,7 +11,7 @@ use anyhow::Result;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::call::{Call, FaultCall, ObserverCall, PrepareCall};
+pub(crate) use self::call::{Call, FaultCall, ObserverCall};
 pub(super) use self::fault::SudoFault;
 use crate::session::sudo::RootSession;
 

@@ -6,17 +6,17 @@ mod slow;
 
 use std::net::{IpAddr, SocketAddr};
 
-use anyhow::{Error, Result, bail, ensure};
+use anyhow::{Error, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use self::slow::AddedDelay;
 use super::probe::{REMOTE_TIMEOUT, probe_addresses, resolve_probe};
 use super::remote::{Operation, call_all};
 use super::request::{ProbeCall, ProbeRequest};
-use super::status::{FaultStatus, StatusReport, describe, remote_status, status};
+use super::status::{FaultStatus, describe, remote_status};
 use super::targets::{SearchSelector, SearchTargets, not_remote};
 use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
-use crate::error::{Usage, all_of};
+use crate::error::Usage;
 use crate::fault::symptoms::observation::Probe;
 use crate::fault::symptoms::signature::Expect;
 use crate::fault::{
@@ -96,14 +96,6 @@ impl FaultVerdict {
 /// Like [`verify`], for peers and origins that are not yet resolved.
 pub(super) fn verify_from(cluster: &Cluster, search: &SearchSelector, mut probe: ProbeCall) -> Result<VerifyReport> {
     let from = resolve_probe(cluster, search.selectors(), &mut probe)?;
-    if probe.of_all_faults {
-        // Without the names of faults, a remote host would only probe the peers.
-        let StatusReport { faults, errors, .. } = status(cluster, search.open(cluster)?.0)?;
-        all_of(errors)?;
-        ensure!(!faults.is_empty(), "no active faults to verify; see `playdead status`");
-        let names = faults.iter().map(|status| status.fault.name.parse().map_err(Error::msg));
-        probe.request.fault = names.collect::<Result<_>>()?;
-    }
     let (scope, skipped) = search.open(cluster)?;
     let mut report = verify(cluster, scope, &from, &probe.request)?;
     skipped.add_to(&mut report.notes, &mut report.errors);

@@ -6,7 +6,9 @@ mod wording;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize, Serializer};
+use serde_with::SerializeDisplay;
 
 pub(crate) use self::pair::{GapCause, Missed, PairMoment, PairOutcome, Stage};
 pub(super) use self::wording::nonzero_seconds;
@@ -135,9 +137,11 @@ pub(crate) enum CheckKind {
     WhenAlone,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Display)]
 pub(crate) enum Moment {
+    #[display("{} into the failure", wording::seconds(*_0))]
     IntoFailure(Duration),
+    #[display("{} after the heal", wording::seconds(*_0))]
     AfterHeal(Duration),
 }
 
@@ -211,7 +215,7 @@ pub(crate) struct Shortage {
 }
 
 /// What a user should know about a round, whatever its result.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, SerializeDisplay)]
 pub(crate) enum Note {
     Flood {
         per_second: u64,
@@ -335,11 +339,5 @@ impl Outcome {
 impl Serialize for Outcome {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self.code())
-    }
-}
-
-impl Serialize for Note {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
     }
 }

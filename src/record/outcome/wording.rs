@@ -1,9 +1,9 @@
-//! The prose of an outcome. Only people may depend on it, but the number of reasons is part of the released JSON.
+//! The prose of an outcome. Only people may depend on it, but the number of reasons is part of the documented JSON.
 
 use std::fmt;
 use std::time::Duration;
 
-use super::{Breach, CacheSign, Cause, CheckKind, Lapse, Moment, Note, Outcome, Shortage};
+use super::{Breach, CacheSign, Cause, CheckKind, Lapse, Note, Outcome, Shortage};
 
 const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits until the service shows it";
 const MOVE_TO_SETUP: &str =
@@ -171,15 +171,6 @@ impl Outcome {
                 .reason(format!("in every start, the service worked without trying the dead member {member}"))
                 .hint("give the service all members; a helper in the start script, such as etcdctl, does not count"),
             Self::NotRun => summary("not run").reason("drill stopped early, because the service is down"),
-        }
-    }
-}
-
-impl fmt::Display for Moment {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::IntoFailure(time) => write!(f, "{} into the failure", seconds(time)),
-            Self::AfterHeal(time) => write!(f, "{} after the heal", seconds(time)),
         }
     }
 }

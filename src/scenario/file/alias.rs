@@ -1,5 +1,7 @@
 //! The names in a scenario whose nodes are known only when their step starts.
 
+use strum::IntoStaticStr;
+
 use crate::cluster::Role;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -9,7 +11,8 @@ pub(in crate::scenario) enum Alias {
 }
 
 /// The members on one side of the active partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub(in crate::scenario) enum Side {
     /// The group with more than half of all voters.
     Majority,
@@ -19,10 +22,7 @@ pub(in crate::scenario) enum Side {
 
 impl Side {
     pub(in crate::scenario) fn name(self) -> &'static str {
-        match self {
-            Self::Majority => "majority",
-            Self::Minority => "minority",
-        }
+        self.into()
     }
 }
 
@@ -47,7 +47,7 @@ impl Alias {
         }
     }
 
-    /// Whether the name is never that of a host or a plain word to pick. The others may be, as in earlier releases.
+    /// Whether the name is never that of a host or a plain word to pick. In stored files, the others may be.
     pub(in crate::scenario) fn is_reserved(self) -> bool {
         matches!(self, Self::Role(Role::Leader | Role::Follower))
     }

@@ -78,7 +78,7 @@ pub(in crate::scenario) fn plan_for_cluster(
 ) -> Result<Plan, String> {
     let mut planner = Planner { lines: Lines::new(text), rng: Rng::with_seed(seed), seed, names, ..Planner::default() };
     planner.block(&scenario.steps, "")?;
-    // Earlier releases passed `{{ NAME }}` on to tools such as Ansible, so it is an error only if it resembles a
+    // Stored files may pass `{{ NAME }}` on to tools such as Ansible, so it is an error only if it resembles a
     // variable.
     let variables = variables(&scenario.steps);
     let mut notes = Vec::new();

@@ -17,8 +17,8 @@ use toml::Spanned;
 use super::request::StepRequest;
 use crate::cleanup::verb::Verb;
 use crate::cluster::{Aliases, Nodes};
-use crate::fault::EMPTY_ENTRY;
 use crate::fault::time::{self, in_json::Text};
+use crate::fault::{EMPTY_ENTRY, Texts};
 
 /// A scenario file.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -383,31 +383,19 @@ impl Claim {
 
 /// Names of nodes or faults: one, several with commas as on the command line, or a list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "OneOrMore")]
+#[serde(try_from = "Texts")]
 pub(crate) struct Names(pub(crate) Vec<String>);
 
-#[derive(Deserialize)]
-#[serde(untagged, expecting = "expected a name or a list of names")]
-enum OneOrMore {
-    One(String),
-    More(Vec<String>),
+fn at_least_one(texts: Texts) -> Result<Vec<String>, &'static str> {
+    let list = texts.into_list();
+    if list.is_empty() { Err(EMPTY) } else { Ok(list) }
 }
 
-impl OneOrMore {
-    fn into_list(self) -> Result<Vec<String>, &'static str> {
-        match self {
-            Self::One(value) => Ok(vec![value]),
-            Self::More(values) if values.is_empty() => Err(EMPTY),
-            Self::More(values) => Ok(values),
-        }
-    }
-}
-
-impl TryFrom<OneOrMore> for Names {
+impl TryFrom<Texts> for Names {
     type Error = &'static str;
 
-    fn try_from(names: OneOrMore) -> Result<Self, &'static str> {
-        let lists = names.into_list()?;
+    fn try_from(names: Texts) -> Result<Self, &'static str> {
+        let lists = at_least_one(names)?;
         let names: Vec<_> = lists.iter().flat_map(|list| list.split(',')).map(|name| name.trim().to_owned()).collect();
         if names.iter().any(String::is_empty) { Err(EMPTY_ENTRY) } else { Ok(Self(names)) }
     }
@@ -415,7 +403,7 @@ impl TryFrom<OneOrMore> for Names {
 
 /// Deserializes the values of a `pick`, in which a comma is part of the value.
 fn whole_values<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Names, D::Error> {
-    OneOrMore::deserialize(deserializer)?.into_list().map(Names).map_err(D::Error::custom)
+    at_least_one(Texts::deserialize(deserializer)?).map(Names).map_err(D::Error::custom)
 }
 
 impl Names {
@@ -735,13 +723,13 @@ mod tests {
             (
                 "[[steps]]\nrepeat.times = 2\n[[steps.repeat.steps]]\nkill = 3",
                 "4: step 1.1.1: kill: ",
-                "a name or a list",
+                "a string or a list",
             ),
             (
                 "steps = [{ heal = 'a' }, { one-of = [{ steps = [{ heal = 'a' }] }, { steps = [{ heal = 'a' }, \
                  { repeat = { times = 2, steps = [{ wait.live = 3 }] } }] }] }]",
                 "1: step 2.2.2.1.1: wait.live: ",
-                "a name or a list",
+                "a string or a list",
             ),
             ("[[steps]]\nexpect = { live = 'a', max-gap = '1s' }", "2: step 1: expect: ", "`max-gap` needs `stays`"),
             ("[[steps]]\nwait = { live = 'a', stays = '1s', max-gap = '1s' }", "2: step 1: wait: ", "must be shorter"),

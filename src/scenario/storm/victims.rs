@@ -69,7 +69,7 @@ impl Victims {
         }
 
         let in_project = |node: &Node| node.group.is_some() && node.container().is_some();
-        // The containers of a nodes file are killed only on request, so that a seed keeps the plan of earlier releases.
+        // The containers of a nodes file are killed only on request.
         let has_commands = |node: &Node| node.commands.kill.is_some() && node.commands.start.is_some();
         let kills_by_default =
             |node: &Node| can_kill(node) && (node.container().is_none() || in_project(node) || has_commands(node));

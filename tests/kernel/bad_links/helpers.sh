@@ -49,7 +49,7 @@ serve() {
 }
 
 # slow NAMESPACE ARGUMENT...: injects a slow fault.
-slow() { hold --netns "$1" slow "${@:2}"; }
+slow() { hold slow --netns "$1" "${@:2}"; }
 
 # hold ARGUMENT...: starts playdead and waits for its fault. Sets $holder to its process and $log to its output.
 hold() {

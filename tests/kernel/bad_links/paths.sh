@@ -34,13 +34,13 @@ test_a_node_reaches_itself_as_it_does_with_its_cable_pulled() {
   takes 0 peer udp 10.0.0.2
   returns 100 peer fd00::2
   ip -n switch link set peer master br0
-  hold --nodes nodes.toml slow peer --delay 50ms
+  hold slow --nodes nodes.toml peer --delay 50ms
   takes 0 peer tcp 10.0.0.2
   takes 0 peer udp fd00::2
   takes 100 client tcp 10.0.0.2
   ends 1 grep 'its own address' $log
   release
-  hold --nodes nodes.toml lossy peer --percent 100 --hold
+  hold lossy --nodes nodes.toml peer --percent 100 --hold
   takes 0 peer tcp 10.0.0.2
   returns 100 peer fd00::2
   returns 0 client 10.0.0.2
@@ -57,7 +57,7 @@ test_a_local_port_or_alias_is_affected_for_local_clients() {
   slow peer 10.0.0.2 --with 10.0.0.2 --delay 50ms
   takes 100 peer tcp 10.0.0.2
   release
-  ends 0 playdead --netns peer lossy 10.0.0.2 --percent 100
+  ends 0 playdead lossy --netns peer 10.0.0.2 --percent 100
   says 'to its own address 10.0.0.2 is not affected'
 }
 
@@ -68,7 +68,7 @@ test_a_packet_between_two_slow_nodes_waits_once() {
   serve other
   for file in nodes.toml remote.toml; do
     for direction in from to both; do
-      hold --nodes $file slow client peer --delay 50ms --direction $direction --hold
+      hold slow --nodes $file client peer --delay 50ms --direction $direction --hold
       takes 100 client udp 10.0.0.2
       takes 100 client tcp fd00::2
       if [ $direction = both ]; then takes 100 client udp 10.0.0.3; else takes 50 client udp 10.0.0.3; fi
@@ -82,11 +82,11 @@ test_a_packet_that_passes_several_targets_waits_once() {
   bridged
   serve peer
   for peers in 10.0.0.2 10.0.0.2:7 10.0.0.1:7,10.0.0.2:7 10.0.0.1,10.0.0.2; do
-    hold --netns client --netns switch --netns peer slow $peers --delay 50ms
+    hold slow --netns client --netns switch --netns peer $peers --delay 50ms
     takes 100 client udp 10.0.0.2
     release
   done
-  hold --netns client --netns peer slow 10.0.0.0/24 --delay 50ms
+  hold slow --netns client --netns peer 10.0.0.0/24 --delay 50ms
   takes 100 client udp 10.0.0.2
 }
 
@@ -98,7 +98,7 @@ test_a_packet_between_two_peers_waits_once_on_a_bridge() {
   takes 100 client udp 10.0.0.2
   takes 100 client tcp fd00::2
   release
-  ends 0 playdead --netns switch lossy 10.0.0.0/24 --percent 20 --proto udp
+  ends 0 playdead lossy --netns switch 10.0.0.0/24 --percent 20 --proto udp
   returns 64 client 10.0.0.2
 }
 
@@ -109,7 +109,7 @@ test_a_packet_between_two_peers_waits_once_on_a_router() {
   slow router 10.0.0.0/16 --delay 50ms
   takes 100 client udp 10.0.0.2
   release
-  ends 0 playdead --netns router lossy 10.0.0.0/16 --percent 20 --proto udp
+  ends 0 playdead lossy --netns router 10.0.0.0/16 --percent 20 --proto udp
   returns 64 client 10.0.0.2
 }
 
@@ -150,7 +150,7 @@ test_a_refusal_over_a_slow_link_is_as_late_as_that_of_a_closed_port() {
   }
   all_are_refused
   serve peer
-  ends 0 playdead --netns client dead-process 10.0.0.2:7 [fd00::2]:7 --name dead
+  ends 0 playdead dead-process --netns client 10.0.0.2:7 [fd00::2]:7 --name dead
   all_are_refused
   release
   slow client 10.0.0.2:7 [fd00::2]:7 --delay 50ms
@@ -171,8 +171,8 @@ test_unreachable_over_a_slow_link_is_as_late_as_the_error_of_a_router() {
           meta l4proto tcp reject with icmpx host-unreachable; reject with icmpx admin-prohibited; }; }'
   all_are_refused
   ip netns exec router nft delete table inet t
-  ends 0 playdead --netns client unreachable 10.0.0.2 --proto tcp
-  ends 0 playdead --netns client unreachable 10.0.0.2 fd00::2 --proto udp --code admin-prohibited
+  ends 0 playdead unreachable --netns client 10.0.0.2 --proto tcp
+  ends 0 playdead unreachable --netns client 10.0.0.2 fd00::2 --proto udp --code admin-prohibited
   all_are_refused
 }
 
@@ -180,13 +180,13 @@ test_a_refusal_on_a_bridge_is_delayed_only_by_a_slow_fault_on_the_client() {
   bridged
   serve peer
   slow switch 10.0.0.2 --delay 50ms
-  ends 0 playdead --netns switch dead-process 10.0.0.2:7
+  ends 0 playdead dead-process --netns switch 10.0.0.2:7
   says 'refusals of forwarded traffic are not delayed; inject slow on the client'
   release
   slow client 10.0.0.2 --delay 50ms
   is_refused ECONNREFUSED 100 tcp 10.0.0.2
   is_refused ECONNREFUSED 100 udp 10.0.0.2
-  ends 0 playdead --netns client unreachable 10.0.0.2
+  ends 0 playdead unreachable --netns client 10.0.0.2
   [[ $said != *refusals* ]]
 }
 
@@ -202,12 +202,12 @@ test_a_refusal_for_a_client_on_a_bridge_takes_a_slow_round_trip() {
   serve peer
   slow client 10.0.0.2 fd00::2 --delay 50ms
   takes 100 client tcp 10.0.0.2
-  ends 0 playdead --netns client dead-process 10.0.0.2:7 [fd00::2]:7 --name dead
+  ends 0 playdead dead-process --netns client 10.0.0.2:7 [fd00::2]:7 --name dead
   for protocol in tcp udp; do
     for address in 10.0.0.2 fd00::2; do is_refused ECONNREFUSED 100 $protocol $address; done
   done
-  ends 0 playdead --netns client heal --no-require-hits dead
-  ends 0 playdead --netns client unreachable 10.0.0.2
+  ends 0 playdead heal --netns client --no-require-hits dead
+  ends 0 playdead unreachable --netns client 10.0.0.2
   is_refused EHOSTUNREACH 100 tcp 10.0.0.2
 }
 
@@ -222,7 +222,7 @@ test_a_dead_process_closes_its_connections_over_a_slow_link() {
             exec 3<>/dev/tcp/$0/7; echo >&3; read -ru3
             $PLAYDEAD dead-process $0:7 --name dead
             timeout $DEADLINE cat <&3' $address
-    ends 0 playdead --netns client heal --no-require-hits dead
+    ends 0 playdead heal --netns client --no-require-hits dead
     release
   done
 }

@@ -133,9 +133,9 @@ test_two_faults_add_up_and_a_foreign_mark_does_not_loop_packets() {
   takes 50 client udp 10.0.0.3
   release
   takes 100 client udp 10.0.0.2
-  playdead --netns client dead-host 10.0.0.2
+  playdead dead-host --netns client 10.0.0.2
   ends 1 ip netns exec client ping -c1 -W0.5 10.0.0.2
-  playdead --netns client --json status | jq -en 'input.faults | length == 2 and all(.late_devices == [])'
+  playdead status --netns client --json | jq -en 'input.faults | length == 2 and all(.late_devices == [])'
 }
 
 # tier: slow
@@ -219,7 +219,7 @@ test_healing_releases_the_queued_packets_in_order() {
     traffic client datagrams ${case%/*} 200 >/run/replies &
     eventually grep -q sent /run/replies
     [ "$(wc -l </run/replies)" = 1 ]
-    playdead --netns client heal --no-require-hits
+    playdead heal --netns client --no-require-hits
     wait $holder
     eventually sh -c '{ echo sent; seq 0 199; } | cmp - /run/replies'
     rm /run/replies
@@ -259,10 +259,10 @@ test_traffic_bypasses_a_stopped_holder_and_the_test_cannot_pass() {
   serve peer
   slow client 10.0.0.2 --delay 50ms -- sh -c 'until [ -e /run/done ]; do sleep 0.05; done'
   kill -STOP $holder
-  eventually sh -c '$PLAYDEAD --netns client status | grep suspended'
+  eventually sh -c '$PLAYDEAD status --netns client | grep suspended'
   takes 0 client udp 10.0.0.2
   kill -CONT $holder
-  eventually sh -c '! $PLAYDEAD --netns client status | grep suspended'
+  eventually sh -c '! $PLAYDEAD status --netns client | grep suspended'
   takes 100 client udp 10.0.0.2
   touch /run/done
   wait $holder || code=$?
@@ -272,9 +272,9 @@ test_traffic_bypasses_a_stopped_holder_and_the_test_cannot_pass() {
   slow client 10.0.0.2 --delay 50ms --allow-lockout
   grep 'for 10 min' $log
   kill -STOP $holder
-  eventually sh -c '$PLAYDEAD --netns client status | grep suspended'
+  eventually sh -c '$PLAYDEAD status --netns client | grep suspended'
   sleep 0.1
-  playdead --netns client heal --no-require-hits
+  playdead heal --netns client --no-require-hits
   code=0
   wait $holder || code=$?
   [ $code = 3 ]
@@ -283,12 +283,12 @@ test_traffic_bypasses_a_stopped_holder_and_the_test_cannot_pass() {
 test_a_deleted_tap_and_a_new_device_are_reported() {
   bridged
   serve peer
-  ends 3 playdead --netns client slow 10.0.0.2 --delay 50ms --privileged -- \
+  ends 3 playdead slow --netns client 10.0.0.2 --delay 50ms --privileged -- \
     sh -c 'ip -n client link del pdslow0; until ip netns exec client ping -c1 -W0.2 10.0.0.2; do :; done'
   says 'cannot read from pdslow0'
   slow switch 10.0.0.2 --delay 50ms
   ip -n switch link add late master br0 type veth peer name eth1 netns other
-  ends 0 playdead --netns switch status
+  ends 0 playdead status --netns switch
   says 'late appeared after'
   release
   grep 'were not slowed: late' $log
@@ -296,13 +296,13 @@ test_a_deleted_tap_and_a_new_device_are_reported() {
 
 test_a_missing_feature_is_one_line_and_exit_code_4() {
   namespaces here
-  ends 4 env PLAYDEAD_KERNEL_LACKS=egress "$PLAYDEAD" --netns here slow 127.0.0.9 --delay 1ms
+  ends 4 env PLAYDEAD_KERNEL_LACKS=egress "$PLAYDEAD" slow --netns here 127.0.0.9 --delay 1ms
   says 'slow needs egress rules'
   mount -t tmpfs tmpfs /dev/net
-  ends 4 playdead --netns here slow 127.0.0.9 --delay 1ms
+  ends 4 playdead slow --netns here 127.0.0.9 --delay 1ms
   says /dev/net/tun
   [ "$(echo "$said" | wc -l)" = 1 ]
   is_clean here
-  ends 0 playdead --netns here doctor
+  ends 0 playdead doctor --netns here
   echo "$said" | grep -E '^limited +here +slow .*/dev/net/tun'
 }

@@ -80,7 +80,7 @@ fn a_table_with_our_name_but_not_our_mark_is_neither_touched_nor_taken_for_a_fau
         assert_eq!(segment.listed(at), before);
     }
     assert!(segment.status(at).is_empty());
-    assert!(segment.playdead(at, "heal --no-require-hits --all").contains("nothing to heal"));
+    assert!(segment.playdead(at, "heal --no-require-hits").contains("nothing to heal"));
     assert_eq!(segment.listed(at), before);
 }
 
@@ -100,7 +100,7 @@ fn a_comment_that_is_nearly_ours_is_not_ours() {
         let before = segment.listed(At::Client);
         assert!(segment.status(At::Client).is_empty(), "{comment}");
         let output =
-            playdead().args(["--netns", &segment.name(At::Client), "heal", "--no-require-hits", "x"]).output().unwrap();
+            playdead().args(["heal", "--netns", &segment.name(At::Client), "--no-require-hits", "x"]).output().unwrap();
         assert!(output.status.success());
         assert_eq!(segment.listed(At::Client), before, "{comment}");
         segment.nft(At::Client, "flush ruleset");

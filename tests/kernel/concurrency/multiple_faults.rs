@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use playdead::fault::symptoms::signature::Expect;
 use playdead::linux::netns::NetNs;
-use testkit::cli::{playdead, timeless, words};
+use testkit::cli::{playdead, timeless, with_options, words};
 use testkit::concurrently;
 use testkit::net::view::assert_met;
 use testkit::net::{At, Segment, other_port, targets};
@@ -203,7 +203,7 @@ impl Many {
 
     fn everywhere(&self, line: &str) -> Output {
         let places = self.0.iter().flat_map(|name| ["--netns", name]);
-        playdead().args(places).args(words(line)).output().unwrap()
+        playdead().args(with_options(&Vec::from_iter(places), words(line))).output().unwrap()
     }
 }
 
@@ -217,7 +217,8 @@ impl Drop for Many {
 fn fifty_namespaces_by_fifty_playdeads_and_by_one() {
     let segment = Segment::new();
     let many = Many::new(&segment);
-    let one = |i: usize, line: &str| playdead().args(["--netns", &many.0[i]]).args(words(line)).output().unwrap();
+    let one =
+        |i: usize, line: &str| playdead().args(with_options(&["--netns", &many.0[i]], words(line))).output().unwrap();
     in_parallel(50, |i| one(i, "dead-host 10.1.0.1 --name n"));
     let status = many.everywhere("status --json");
     let status: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap();
@@ -239,7 +240,7 @@ fn one_place_that_fails_leaves_all_others_as_they_were() {
     let before = [At::Client, At::Switch, At::Peer].map(|at| segment.listed(at));
     for order in [[0, 1, 2], [2, 0, 1], [1, 2, 0]] {
         let places = order.iter().flat_map(|i| ["--netns", &names[*i]]);
-        let output = playdead().args(places).args(words(line)).output().unwrap();
+        let output = playdead().args(with_options(&Vec::from_iter(places), words(line))).output().unwrap();
         assert_eq!(output.status.code(), Some(1), "{output:?}");
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(said.contains(&names[2]) && said.contains("playdead-n") && said.lines().count() == 1, "{said}");

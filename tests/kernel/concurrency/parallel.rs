@@ -13,7 +13,7 @@ use std::{fs, thread};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use playdead::linux::netns::NetNs;
-use testkit::cli::{at_once, playdead, refusal, stdout_of, succeeded, words};
+use testkit::cli::{at_once, playdead, refusal, stdout_of, succeeded, with_options, words};
 use testkit::eventually;
 use testkit::net::{At, Segment};
 use testkit::process::Background;
@@ -28,7 +28,7 @@ fn rounds(usual: u32) -> u32 {
 
 fn command(segment: &Segment, line: &str) -> Command {
     let mut command = playdead();
-    command.args(["--netns", &segment.name(At::Client)]).args(words(line));
+    command.args(with_options(&["--netns", &segment.name(At::Client)], words(line)));
     command
 }
 

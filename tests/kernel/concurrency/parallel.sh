@@ -8,7 +8,7 @@ test_heals_of_everything_beside_applies_everywhere_all_succeed_and_the_last_leav
   pids=()
   for i in $(seq 10); do
     for namespace in one two; do
-      "$PLAYDEAD" --netns "$namespace" dead-host "10.1.0.$i" --name "n$i" &
+      "$PLAYDEAD" dead-host --netns "$namespace" "10.1.0.$i" --name "n$i" &
       pids+=($!)
     done
     "$PLAYDEAD" heal --no-require-hits --everywhere &

@@ -112,7 +112,7 @@ impl Nodes {
 
     fn command(&self, line: &str) -> Command {
         let mut command = playdead();
-        command.arg("--nodes").arg(&self.0).args(words(line));
+        command.args(words(line)).arg("--nodes").arg(&self.0);
         command
     }
 
@@ -228,7 +228,7 @@ fn a_file_of_nodes_limits_what_is_healed_and_shown_to_them() {
     assert!(nodes.run("heal --no-require-hits").status.success());
     assert_eq!(segment.listed(At::Client), "");
     assert_eq!(segment.status(At::Peer)[0]["name"], "outside");
-    let missing = playdead().args(["--nodes", "/nonexistent", "heal", "--no-require-hits"]).output().unwrap();
+    let missing = playdead().args(["heal", "--nodes", "/nonexistent", "--no-require-hits"]).output().unwrap();
     assert_eq!(missing.status.code(), Some(2), "{missing:?}");
     assert_eq!(segment.status(At::Peer)[0]["name"], "outside");
     segment.heal(At::Peer);

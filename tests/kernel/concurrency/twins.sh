@@ -260,7 +260,7 @@ test_flaps_slow_faults_and_delayed_faults_get_suffixes() {
   eventually reachable
   traffic() { ip netns exec n1 ping -c3 -i0.05 -W0.2 10.0.0.2 >/dev/null || true; }
   overlap traffic slow 10.0.0.2 --delay 5ms --netns n1
-  overlap traffic flap --down 1m --up 1s dead-host 10.0.0.2 --netns n1
+  overlap traffic flap dead-host 10.0.0.2 --down 1m --up 1s --netns n1
   hold a dead-host 10.0.0.2 --netns n1
   start b dead-host 10.0.0.2 --netns n1 --after 100ms
   eventually grep -q -- '-2)' b.log

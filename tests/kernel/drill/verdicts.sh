@@ -28,7 +28,7 @@ test_a_client_with_a_timeout_passes_every_default_failure_and_leaves_a_record() 
 # golang/go#30702: a connection is reused after it was silently dropped.
 # tier: slow
 test_a_client_that_never_recovers_fails_without_any_limit() {
-  drill 3 --down 2s --timeout 5s --kinds forgotten-connections --out record -- \
+  drill 3 --down 2s --timeout 5s --kinds forgotten --out record -- \
     client 10.0.0.1 --timeout 0.7 --reuse --late
   each_fault '.recovery_ms == null and .first_error == "timed out" and (.hint | test("reusing"))'
   holds '.outcome == "unmet" and (.failed[0] | test("forgotten.*did not recover"))'

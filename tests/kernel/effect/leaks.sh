@@ -58,7 +58,7 @@ test_a_leak_is_found_in_a_flap_and_before_the_end_of_a_lease() {
   jq -se '.[1].ok | .verdict == "ended-early" and (.early_ends | map(.cause)) == ["leaked"] and .fails' replies
 }
 
-# 0.2.0 takes a null count for an early end, and its controllers stop renewing a fault whose count is null.
+# A controller stops renewing a fault whose count is null.
 # tier: slow
 test_only_the_final_count_of_a_leaking_fault_is_null() {
   hide_the_peer

@@ -43,11 +43,11 @@ proxy() {
 }
 
 # local_get HOST SECONDS FAULT...
-local_get() { playdead --netns n2 "${@:3}" --inside --require-hits --privileged -- curl -sS -m "$2" "$1:8000"; }
+local_get() { playdead_in n2 "${@:3}" --inside --require-hits --privileged -- curl -sS -m "$2" "$1:8000"; }
 
 # falls_back_to_ipv6 FAULT...: for `localhost`, the order of the addresses depends on the version of curl.
 falls_back_to_ipv6() {
-  playdead --netns n2 "$@" --inside --require-hits --privileged -- sh -c \
+  playdead_in n2 "$@" --inside --require-hits --privileged -- sh -c \
     '! curl -s -m 1 127.0.0.1:8000 && curl -sS -m 60 "[::1]:8000"'
 }
 
@@ -72,8 +72,8 @@ test_the_other_loopback_socket_of_a_server_has_the_fault_and_its_hits() {
     ends 28 local_get '[::1]' 1 $kind 127.0.0.1:8000
     says 'tested: hit by'
   done
-  ends 0 playdead --netns n2 dead-host 127.0.0.1:8000
-  ends 0 playdead --netns n2 dead-host '[::1]:8000'
+  ends 0 playdead dead-host --netns n2 127.0.0.1:8000
+  ends 0 playdead dead-host --netns n2 '[::1]:8000'
 }
 
 # tier: slow
@@ -96,11 +96,11 @@ test_another_server_on_the_other_loopback_address_stays_up() {
 test_an_answer_in_the_other_family_is_a_leak() {
   serve both
   for place in n0 n2; do
-    ends 3 falls_back '[fd00::2]' --netns $place dead-host 10.0.0.2:8000
+    ends 3 falls_back '[fd00::2]' dead-host --netns $place 10.0.0.2:8000
     says 'the peer delivered data from its other address [fd00::2]:8000'
   done
   for fault in 'dead-host 0.0.0.0/0:8000' 'dead-host 10.0.0.2'; do
-    ends 3 falls_back '[fd00::2]' --netns n1 $fault
+    ends 3 falls_back '[fd00::2]' $fault --netns n1
     says 'its other address [fd00::2]:8000'
   done
   ends 3 falls_back '[fd00::2]' dead-process 10.0.0.2:8000
@@ -120,13 +120,13 @@ test_an_answer_at_a_dead_hosts_second_address_is_a_leak_only_from_the_same_serve
   client=0
   for place in n0 n2; do
     curl -sS -m 60 '10.0.0.[2-4]:8000'
-    ends 3 falls_back 10.0.0.3 --netns $place dead-host 10.0.0.2
+    ends 3 falls_back 10.0.0.3 dead-host --netns $place 10.0.0.2
     says 'its other address 10.0.0.3:8000'
-    ends 0 falls_back 10.0.0.4 --netns $place dead-host 10.0.0.2
+    ends 0 falls_back 10.0.0.4 dead-host --netns $place 10.0.0.2
   done
 
   PORT=22 serve both
-  ends 0 playdead --netns n2 dead-host 10.0.0.2 --require-hits --privileged -- \
+  ends 0 playdead dead-host --netns n2 10.0.0.2 --require-hits --privileged -- \
     sh -c '! curl -s -m 1 10.0.0.2:8000 && curl -sS -m 60 10.0.0.3:22'
 }
 

@@ -23,7 +23,7 @@ fails_alone() {
 test_a_process_on_ipv4_loopback_fails_alone() {
   three_on_loopback 127.0.0.1
   fails_alone dead-process 127.0.0.1:7010
-  fails_alone dead-process 127.0.0.1:7010 --open-connections keep
+  fails_alone dead-process 127.0.0.1:7010 --open-connections reset
   fails_alone hung-process :7010
 }
 
@@ -78,6 +78,19 @@ test_different_servers_on_one_host_fail_together_with_a_note() {
   says 'node db shares its address with store'
   not ping -qc1 -W0.3 10.0.0.1
   playdead heal --no-require-hits --netns n1
+}
+
+# tier: slow
+test_remote_nodes_that_share_an_address_fail_separately() {
+  three_on_loopback 127.0.0.1
+  sed 's/pid = 1/via = "env PLAYDEAD_TRUST_CLIENT=1"/' nodes.toml >remote.toml
+  fails_alone dead-host a --nodes remote.toml
+
+  # A session that may not move the process would miss the connections that it opens.
+  sed 's/pid = 1/via = "env"/' nodes.toml >untrusted.toml
+  ends 2 playdead dead-host a --nodes untrusted.toml --for 1m
+  says 'it cannot fail alone'
+  prints_nothing nft list tables
 }
 
 # tier: slow

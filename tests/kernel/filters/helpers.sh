@@ -82,6 +82,6 @@ inject() {
   local i
   fault="$*"
   ends 0 playdead heal --no-require-hits --netns bridge --netns n1 --netns n2 --netns n3
-  ends 0 playdead --netns "$@"
+  ends 0 playdead_in "$@"
   for i in 1 2 3 4; do ip -n "n$i" neigh flush all; done
 }

@@ -245,7 +245,7 @@ test_an_exception_that_spares_everything_or_nothing_is_reported() {
 # tier: slow
 test_exceptions_distinguish_faults_and_survive_a_rollback() {
   source "$TESTS/kernel/filters/helpers.sh"
-  name() { playdead --json --netns n1 dead-host 10.0.0.2 --dry-run "$@" | jq -er '.dry_run[0].name'; }
+  name() { playdead dead-host --json --netns n1 10.0.0.2 --dry-run "$@" | jq -er '.dry_run[0].name'; }
   plain=$(name)
   with_exception=$(name --except 10.0.0.2:22)
   [ "$plain" != "$with_exception" ]
@@ -254,10 +254,10 @@ test_exceptions_distinguish_faults_and_survive_a_rollback() {
   inject n2 dead-host 10.0.0.2 fd00::2 --except 10.1.0.4,fd01::4,10.0.0.2:22 --name old
   playdead status --json | jq -en '[input.faults[0].except[].peer] | sort == ["10.0.0.2:22", "10.1.0.4", "fd01::4"]'
   before=$(ip netns exec n2 nft -s list ruleset)
-  ends 1 playdead --netns n2 hush 10.0.0.2:80 --replace --then false
+  ends 1 playdead hush --netns n2 10.0.0.2:80 --replace --then false
   diff <(echo "$before") <(ip netns exec n2 nft -s list ruleset)
-  ends 0 playdead --netns n2 lossy 10.0.0.2:22 --percent 1 --replace
-  ends 0 playdead --netns n2 lossy 10.0.0.2:80 --percent 1 --with 10.1.0.4 --replace
+  ends 0 playdead lossy --netns n2 10.0.0.2:22 --percent 1 --replace
+  ends 0 playdead lossy --netns n2 10.0.0.2:80 --percent 1 --with 10.1.0.4 --replace
   playdead status --json | jq -en 'input.faults | length == 3'
 }
 

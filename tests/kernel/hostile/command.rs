@@ -7,7 +7,7 @@ use testkit::cli::{playdead, stdout_of};
 use testkit::net::{At, Segment};
 use testkit::own_etc::OwnEtc;
 
-use super::{Scratch, assert_refused, at, done};
+use super::{Scratch, assert_refused, done, on_client};
 
 /// Prints what the kernel says of the process that reads it, and who it is.
 const SHOW: &str =
@@ -28,8 +28,8 @@ fn assert_has_none(has: &BTreeMap<String, String>) {
 }
 
 fn under(segment: &Segment, verb: &str, options: &[&str], script: &str) -> Output {
-    let mut command = at(segment, At::Client);
-    command.args(verb.split(' ')).args(options).args(["--no-require-hits", "--", "sh", "-c", script]).output().unwrap()
+    let mut command = on_client(segment, verb.split(' '));
+    command.args(options).args(["--no-require-hits", "--", "sh", "-c", script]).output().unwrap()
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn a_command_keeps_everything_when_asked_and_is_who_it_is_told() {
 #[test]
 fn who_needs_rights_inside_of_a_command_is_told_how_to_get_them() {
     let segment = Segment::new();
-    let inner = format!("{} --netns {} status", playdead().get_program().display(), segment.name(At::Peer));
+    let inner = format!("{} status --netns {}", playdead().get_program().display(), segment.name(At::Peer));
     let output = under(&segment, "dead-host 10.99.0.2", &[], &inner);
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(4) && said.contains("--privileged"), "{output:?}");
@@ -122,7 +122,7 @@ fn by_sudo_a_command_is_the_callers_own() {
     let segment = Segment::new();
     let (scratch, client) = (Scratch::new(&segment), segment.name(At::Client));
     let user = User::new(&segment, &scratch);
-    let place = ["--netns", &client, "dead-host", "10.99.0.2", "--no-require-hits"];
+    let place = ["dead-host", "--netns", &client, "10.99.0.2", "--no-require-hits"];
     let run = |options: &[&str], script: &str| user.sudo(&[&place[..], options, &["--", "sh", "-c", script]].concat());
     let has = shown(&stdout_of(&run(&[], SHOW)));
     assert_has_none(&has);
@@ -198,12 +198,12 @@ fn in_a_user_namespace_a_command_stays_who_it_is() {
 fn who_called_sudo_is_not_guessed() {
     let segment = Segment::new();
     for named in ["", "x", "-1", "1000x", "99999999999", "4000000000"] {
-        let mut command = at(&segment, At::Client);
-        command.args("dead-host 10.99.0.2 --no-require-hits -- true".split(' ')).env("SUDO_UID", named);
+        let mut command = on_client(&segment, "dead-host 10.99.0.2 --no-require-hits -- true".split(' '));
+        command.env("SUDO_UID", named);
         let said = assert_refused(&command.output().unwrap(), &[1], named);
         assert!(said.contains(&format!("SUDO_UID={named}: no such user")), "{said}");
-        let mut asked = at(&segment, At::Client);
-        asked.args("dead-host 10.99.0.2 --user nobody --no-require-hits -- true".split(' ')).env("SUDO_UID", named);
+        let mut asked = on_client(&segment, "dead-host 10.99.0.2 --user nobody --no-require-hits -- true".split(' '));
+        asked.env("SUDO_UID", named);
         assert!(asked.output().unwrap().status.success(), "{asked:?}");
     }
     assert_eq!(segment.listed(At::Client), "");
@@ -228,7 +228,7 @@ fn faults_start_no_other_program() {
         "doctor",
         "heal",
     ] {
-        let output = at(&segment, At::Client).env("PATH", &scratch.0).args(line.split(' ')).output().unwrap();
+        let output = on_client(&segment, line.split(' ')).env("PATH", &scratch.0).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(!said.contains("cannot run") && output.status.code().is_some(), "{line}: {output:?}");
     }
@@ -242,7 +242,7 @@ fn a_command_of_another_user_has_no_terminal_of_ours() {
     let program = playdead().get_program().to_str().unwrap().to_owned();
     let line = |options: &str| {
         let place = segment.name(At::Client);
-        format!("{program} --netns {place} dead-host 10.99.0.2 {options} -- sh -c 'exec </dev/tty && echo it opens'")
+        format!("{program} dead-host --netns {place} 10.99.0.2 {options} -- sh -c 'exec </dev/tty && echo it opens'")
     };
     let typed = |line: &str| Command::new("script").args(["-qec", line, "/dev/null"]).output().unwrap();
     let own = typed(&line(""));

@@ -53,9 +53,9 @@ fn what_is_no_file_of_ours_is_refused_soon_and_in_one_line() {
     std::thread::scope(|scope| {
         for (file, says) in &files {
             scope.spawn(move || {
-                for words in [vec!["run", file, "--dry-run"], vec!["--nodes", file, "--node", "a", "status"]] {
+                for words in [vec!["run", file, "--dry-run"], vec!["status", "--nodes", file, "--node", "a"]] {
                     // A part of a scenario file that is not about nodes is nothing to --nodes, and a directory is a project.
-                    if words[0] == "--nodes" && (file.ends_with("key") || file.ends_with('.')) {
+                    if words[0] == "status" && (file.ends_with("key") || file.ends_with('.')) {
                         continue;
                     }
                     let mut command = std::process::Command::new("prlimit");

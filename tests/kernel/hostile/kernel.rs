@@ -4,7 +4,7 @@ use playdead::linux::snapshot::Snapshot;
 use testkit::cli::stdout_of;
 use testkit::net::{At, Segment, ip};
 
-use super::{assert_plain, at};
+use super::{assert_plain, on_client};
 
 const ESCAPE: &str = "\u{1b}[31m";
 /// A byte that stands for a control sequence by itself, and DEL.
@@ -14,7 +14,7 @@ const OTHERS: &str = "\u{9b}31m\u{7f}";
 #[track_caller]
 fn both(segment: &Segment, line: &str) -> [String; 2] {
     [line.to_owned(), format!("{line} --json")].map(|line| {
-        let output = at(segment, At::Client).args(line.split_whitespace()).output().unwrap();
+        let output = on_client(segment, line.split_whitespace()).output().unwrap();
         assert_plain(&output.stdout, &line);
         assert_plain(&output.stderr, &line);
         stdout_of(&output)
@@ -99,7 +99,7 @@ fn a_device_whose_name_is_no_text_is_covered_or_the_fault_is_refused() {
         both(&segment, line);
     }
     assert_eq!(segment.listed(At::Client), "");
-    let output = at(&segment, At::Client).args(["dead-host", "10.99.0.2"]).output().unwrap();
+    let output = on_client(&segment, ["dead-host", "10.99.0.2"]).output().unwrap();
     if output.status.success() {
         segment.heal(At::Client);
     } else {

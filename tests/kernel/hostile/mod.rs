@@ -54,10 +54,10 @@ fn done(program: &str, words: &[&str]) {
     assert!(output.status.success(), "{program} {words:?}: {output:?}");
 }
 
-/// playdead in a place.
-fn at(segment: &Segment, at: At) -> Command {
+/// playdead with these arguments, on the client.
+fn on_client(segment: &Segment, arguments: impl IntoIterator<Item = impl AsRef<std::ffi::OsStr>>) -> Command {
     let mut command = playdead();
-    command.args(["--netns", &segment.name(at)]);
+    command.args(testkit::cli::with_options(&["--netns", &segment.name(At::Client)], arguments));
     command
 }
 

@@ -5,15 +5,15 @@ use std::os::unix::ffi::OsStrExt;
 
 use testkit::net::{At, Segment};
 
-use super::{Scratch, assert_refused, at, exists};
+use super::{Scratch, assert_refused, exists, on_client};
 
 /// Where `{}` is, the name goes. The first `@` ones name their place themselves.
 const SLOTS: [&str; 22] = [
-    "@ --netns {} status",
-    "@ --netns {} dead-host 10.0.0.1",
-    "@ --pid {} status",
-    "@ --container {} status",
-    "@ --node {} status",
+    "@ status --netns {}",
+    "@ dead-host --netns {} 10.0.0.1",
+    "@ status --pid {}",
+    "@ status --container {}",
+    "@ status --node {}",
     "@ partition {} b",
     "@ run FILE --dry-run --lab {}",
     "@ lab up --lab {}",
@@ -75,9 +75,11 @@ fn a_name_that_is_none_is_refused_in_one_plain_line_and_nothing_happens() {
                     if of_fault && name == ".." {
                         continue;
                     }
-                    let names_place = slot.starts_with('@');
-                    let mut command = if names_place { testkit::cli::playdead() } else { at(segment, At::Client) };
-                    for word in slot.split_whitespace().filter(|word| *word != "@") {
+                    let target = format!("--netns {}", segment.name(At::Client));
+                    let line =
+                        slot.strip_prefix('@').map_or_else(|| testkit::cli::line_with(&target, slot), Into::into);
+                    let mut command = testkit::cli::playdead();
+                    for word in line.split_whitespace() {
                         let mut parts = word.split("{}");
                         let mut typed = OsString::from(parts.next().unwrap().replace("FILE", file));
                         if let Some(rest) = parts.next() {
@@ -116,8 +118,7 @@ fn numbers_without_measure_are_refused_in_one_line() {
         "probe 10.0.0.1:{}",
         "probe 10.0.0.1:80 --timeout {}s",
     ] {
-        let mut command = at(&segment, At::Client);
-        command.args(line.split_whitespace().map(|word| word.replace("{}", &big)));
+        let mut command = on_client(&segment, line.split_whitespace().map(|word| word.replace("{}", &big)));
         assert_refused(&command.output().unwrap(), &[2], line);
     }
     assert_eq!(segment.listed(At::Client), "");

@@ -32,16 +32,16 @@ fn a_path_that_is_no_network_namespace_is_refused_at_once() {
             .map(Into::into),
     );
     for path in &paths {
-        for words in [["--netns", path, "status"], ["--netns", path, "heal"]] {
+        for words in [["status", "--netns", path], ["heal", "--netns", path]] {
             let said = assert_refused(&playdead().args(words).output().unwrap(), &[1], path);
             assert!(said.contains(path), "{said}");
         }
         let nodes = scratch.file("nodes.toml", format!("[nodes.a]\nnetns = \"{path}\"\naddresses = [\"10.0.0.1\"]\n"));
-        assert_refused(&playdead().args(["--nodes", &nodes, "--node", "a", "status"]).output().unwrap(), &[1], path);
+        assert_refused(&playdead().args(["status", "--nodes", &nodes, "--node", "a"]).output().unwrap(), &[1], path);
     }
     // A path that is one keeps being one.
     let output =
-        playdead().args(["--netns", &format!("/run/netns/{}", segment.name(At::Client)), "status"]).output().unwrap();
+        playdead().args(["status", "--netns", &format!("/run/netns/{}", segment.name(At::Client))]).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     ended.wait().unwrap();
 }
@@ -55,7 +55,7 @@ fn a_process_that_ends_in_between_is_there_or_is_not() {
         let link = scratch.path(&format!("link{round}"));
         symlink(format!("/proc/{}/ns/net", process.id()), &link).unwrap();
         let mut command = playdead();
-        command.args(["--netns", &link, "status"]).stdin(Stdio::null());
+        command.args(["status", "--netns", &link]).stdin(Stdio::null());
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         std::thread::sleep(Duration::from_micros(250 * round));
         process.kill().unwrap();
@@ -77,11 +77,11 @@ fn what_lies_among_the_names_of_namespaces_makes_nobody_wait() {
                    \"$(printf 'a\\033[31m\\nb')\" &&";
     for (words, code) in [
         ("status", 0),
-        ("--netns fifo status", 1),
-        ("--netns plain status", 1),
-        ("--netns device status", 1),
-        ("--netns other status", 1),
-        ("--netns loop status", 1),
+        ("status --netns fifo", 1),
+        ("status --netns plain", 1),
+        ("status --netns device", 1),
+        ("status --netns other", 1),
+        ("status --netns loop", 1),
     ] {
         let mut command = Command::new("unshare");
         command.args(["--mount", "--net", "bash", "-c", &format!("{prepare} exec \"$0\" {words}")]);

@@ -5,7 +5,7 @@ use std::process::{Output, Stdio};
 
 use playdead::{Fault, Netns};
 use serde_json::{Value, json};
-use testkit::cli::{playdead, stdout_of};
+use testkit::cli::{playdead, stdout_of, with_options};
 use testkit::net::{At, Segment};
 
 const PASSWORD: &str = "s3cret";
@@ -31,7 +31,7 @@ const INPUTS: [(&str, &[&str]); 13] = [
 #[track_caller]
 fn run(segment: &Segment, args: &[&str], stdin: &[u8]) -> Output {
     let mut command = playdead();
-    command.args(["--netns", &segment.name(At::Client)]).args(args);
+    command.args(with_options(&["--netns", &segment.name(At::Client)], args));
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(stdin).unwrap();
     let output = child.wait_with_output().unwrap();
@@ -220,7 +220,7 @@ fn a_session_error_gives_the_reason_and_no_password() {
         let reply = request(&segment, &invalid);
         assert!(reply["code"] == 2 && reply["error"].as_str().unwrap().contains(reason), "{invalid}: {reply}");
     }
-    // Earlier releases send an empty list when there is no filter.
+    // The empty list means no filter.
     assert_eq!(request(&segment, &inject("with", json!([])))["error"], Value::Null);
 }
 

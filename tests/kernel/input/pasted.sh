@@ -24,19 +24,20 @@ test_with_takes_nodes_and_host_names() {
   source "$TESTS/kit/src/sudo.sh"
   set_up
   echo '10.0.0.2 second' >>/etc/hosts
-  for launch in "playdead --nodes nodes.toml" "as_tester playdead --nodes nodes.toml" "playdead --nodes remote.toml"; do
-    ends 0 $launch dead-host n1 --with n2 --for 1h
+  for setup in "nodes.toml playdead" "nodes.toml as_tester playdead" "remote.toml playdead"; do
+    read -r file launch <<<"$setup"
+    ends 0 $launch dead-host --nodes $file n1 --with n2 --for 1h
     shows n1 '.with[]' '10.0.0.2/32 fd00::2/128'
     is_cut n2 10.0.0.1
     is_cut n2 fd00::1
     reaches n3 10.0.0.1
     heal
-    ends 0 $launch dead-host 10.0.0.1 --node n1 --with second.,10.0.0.9 --for 1h
+    ends 0 $launch dead-host --nodes $file 10.0.0.1 --node n1 --with second.,10.0.0.9 --for 1h
     shows n1 '.with[]' '10.0.0.2/32 10.0.0.9/32'
     heal
-    ends 2 $launch dead-host 10.0.0.1 fd00::1 --node n1 --with second --for 1h
+    ends 2 $launch dead-host --nodes $file 10.0.0.1 fd00::1 --node n1 --with second --for 1h
     says "--with has no IPv6 address"
-    ends 1 $launch dead-host n1 --with n9.invalid --for 1h
+    ends 1 $launch dead-host --nodes $file n1 --with n9.invalid --for 1h
     says n9.invalid
     has_no_rules
   done
@@ -82,21 +83,22 @@ test_a_list_of_nodes_or_pids_selects_each_target() {
 test_a_partition_takes_the_addresses_of_nodes() {
   source "$TESTS/kit/src/sudo.sh"
   set_up
-  for launch in "playdead --nodes nodes.toml" "as_tester playdead --nodes nodes.toml" "playdead --nodes remote.toml"; do
+  for setup in "nodes.toml playdead" "nodes.toml as_tester playdead" "remote.toml playdead"; do
+    read -r file launch <<<"$setup"
     for sides in "--isolate 10.0.0.2" "--isolate http://[fd00::2]:2379" "10.0.0.2 fd00::1,n3:2379"; do
-      ends 0 $launch partition $sides --for 1h
+      ends 0 $launch partition --nodes $file $sides --for 1h
       is_cut n1 10.0.0.2
       is_cut n3 10.0.0.2
       reaches n1 10.0.0.3
       heal
     done
-    ends 2 $launch partition --isolate 10.0.0.9 --for 1h
+    ends 2 $launch partition --nodes $file --isolate 10.0.0.9 --for 1h
     says "no running node has the address 10.0.0.9; nodes: n1, n2, n3"
-    ends 2 $launch partition --isolate 10.0.0.0/24 --for 1h
+    ends 2 $launch partition --nodes $file --isolate 10.0.0.0/24 --for 1h
     says "unknown node"
-    ends 2 $launch partition n1 redis://app:s3cret,x@10.0.0.2 --for 1h
+    ends 2 $launch partition --nodes $file n1 redis://app:s3cret,x@10.0.0.2 --for 1h
     says "not shown"
-    ends 2 $launch partition n1 'app:s3,cret@tcp(10.0.0.2)/db' --for 1h
+    ends 2 $launch partition --nodes $file n1 'app:s3,cret@tcp(10.0.0.2)/db' --for 1h
     says "not shown"
   done
   # An unanswered ARP request from above would hold the ping back, and the partition would match nothing.
@@ -114,9 +116,10 @@ test_a_process_fault_on_a_node_without_a_port_affects_its_ports() {
   source "$TESTS/kit/src/sudo.sh"
   set_up
   sed '/n2 =/s/netns = "n2"/via = "false", addresses = ["10.0.0.2", "fd00::2"]/' nodes.toml >mixed.toml
-  for launch in "playdead --nodes nodes.toml" "playdead --nodes remote.toml" "as_tester playdead --nodes mixed.toml"; do
+  for setup in "nodes.toml playdead" "remote.toml playdead" "mixed.toml as_tester playdead"; do
+    read -r file launch <<<"$setup"
     for kind in dead-process hung-process hush; do
-      ends 0 $launch $kind n2 --node n1 --for 1h
+      ends 0 $launch $kind --nodes $file n2 --node n1 --for 1h
       says "n2 (10.0.0.2:2379, 10.0.0.2:2380, [fd00::2]:2379, [fd00::2]:2380)"
       heal
     done

@@ -4,7 +4,7 @@
 test_a_file_or_stdin_gives_the_same_fault_as_arguments() {
   link one two
   cd /run
-  plan() { playdead --netns one "$@" --dry-run | sed 's/since [^ ]*//'; }
+  plan() { playdead_in one "$@" --dry-run | sed 's/since [^ ]*//'; }
   printf '\xef\xbb\xbf# cluster\r\n\r\n 10.0.0.2:80\t# first\r\n[fd00::2]:81, 10.0.1.0/24:82\n' >peers
   printf 'https://10.0.0.3/#fragment\r# old line ending\r10.0.0.4:83' >>peers
   for kind in dead-host dead-process hush hung-process unreachable 'lossy --percent 5' 'slow --delay 1ms' rebooted; do
@@ -23,12 +23,12 @@ test_every_address_of_a_long_list_is_blocked() {
   awk 'BEGIN { for (i = 0; i < 120000; i++) print "11." int(i / 65536) "." int(i / 256) % 256 "." i % 256 }' >peers
   echo 10.0.0.2 >>peers
   ip netns exec one ping -c 1 10.0.0.2
-  ends 0 playdead --netns one dead-host --peers-from peers
+  ends 0 playdead dead-host --netns one --peers-from peers
   says "and 119993 more"
   ends 1 ip netns exec one ping -c 1 -W 0.2 10.0.0.2
   ip netns exec one nft list table arp "$(ip netns exec one nft list tables arp | cut -d ' ' -f 3)" |
     grep -oE '[0-9]+(\.[0-9]+){3}' | sort | diff - <(sort peers)
-  ends 0 playdead --netns one heal --no-require-hits
+  ends 0 playdead heal --netns one --no-require-hits
   ip netns exec one ping -c 1 10.0.0.2
 }
 
@@ -52,8 +52,8 @@ test_a_bad_or_empty_list_changes_nothing() {
   rejects - "stdin:3: " <typo
   echo 'app:s3cret@10.0.0.2' >secret
   rejects secret "secret:1: invalid peer (not shown"
-  printf '\xff\xfe1\0' >wide
-  rejects wide "UTF-16"
+  iconv -t UTF-16 typo >wide
+  rejects wide "wide:3: 10.0.0.256: invalid IPv4 address"
   rejects missing "cannot read missing"
   rejects /run "a directory"
   rejects - "larger than" </dev/zero
@@ -91,7 +91,7 @@ time.sleep(60)' >ready &
     seq -f '9.0.0.%g:80' 100
     echo 10.0.0.2:80
   } >peers
-  ends 0 playdead --netns two dead-process --peers-from peers --dry-run
+  ends 0 playdead dead-process --netns two --peers-from peers --dry-run
   says "10.0.0.2 . tcp . 81"
   kill "$server"
 }

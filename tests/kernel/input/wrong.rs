@@ -2,7 +2,7 @@
 
 use std::process::{Command, Output};
 
-use testkit::cli::{playdead, words};
+use testkit::cli::{line_with, playdead, words};
 use testkit::net::{At, Segment};
 
 /// The one line must say one of these words.
@@ -109,13 +109,13 @@ fn what_cannot_be_meant_is_wrong_usage() {
     }
     assert_refused(&playdead().arg("dead-host").output().unwrap(), 2, "PEER", "neither a peer nor a target");
     for (name, says) in [("", "name"), (&*"x".repeat(101), "xxx")] {
-        let output = in_place(&segment).args(["dead-host", "10.0.0.1", "--name", name]).output().unwrap();
+        let output = dead_host_in(&segment).args(["10.0.0.1", "--name", name]).output().unwrap();
         assert_refused(&output, 2, says, name);
     }
     for peer in ["", " ", "10.0.0.1 ", "a\nb", "10.0.0.1\u{0}"].into_iter().filter(|peer| !peer.contains('\0')) {
-        assert_refused(&in_place(&segment).args(["dead-host", peer]).output().unwrap(), 2, "", &format!("{peer:?}"));
+        assert_refused(&dead_host_in(&segment).args([peer]).output().unwrap(), 2, "", &format!("{peer:?}"));
     }
-    assert_refused(&in_place(&segment).args(["dead-host", "10.0.0.1", "--", ""]).output().unwrap(), 2, "empty", "");
+    assert_refused(&dead_host_in(&segment).args(["10.0.0.1", "--", ""]).output().unwrap(), 2, "empty", "");
     assert_eq!(segment.listed(At::Client), "");
 }
 
@@ -140,9 +140,9 @@ fn an_option_is_known_only_where_it_acts() {
     assert_eq!(segment.listed(At::Client), "");
 }
 
-fn in_place(segment: &Segment) -> Command {
+fn dead_host_in(segment: &Segment) -> Command {
     let mut command = playdead();
-    command.args(["--netns", &segment.name(At::Client)]);
+    command.args(["dead-host", "--netns", &segment.name(At::Client)]);
     command
 }
 
@@ -186,15 +186,15 @@ fn a_place_that_is_none_is_a_failure() {
     ];
     for (flag, place) in places {
         let says = if flag == "--node" { "lab" } else { place };
-        let one = playdead().args([flag, place, "dead-host", "10.0.0.1"]).output().unwrap();
+        let one = playdead().args(["dead-host", flag, place, "10.0.0.1"]).output().unwrap();
         assert_refused(&one, 1, says, place);
         // One that is none among others: the others stay as they were.
-        let both = in_place(&segment).args([flag, place, "dead-host", "10.0.0.1"]).output().unwrap();
+        let both = dead_host_in(&segment).args([flag, place, "10.0.0.1"]).output().unwrap();
         assert_refused(&both, 1, says, place);
-        let heal = playdead().args([flag, place, "heal"]).output().unwrap();
+        let heal = playdead().args(["heal", flag, place]).output().unwrap();
         assert_refused(&heal, 1, says, place);
     }
-    assert_refused(&playdead().args(words("--pid x dead-host 10.0.0.1")).output().unwrap(), 2, "x", "--pid x");
+    assert_refused(&playdead().args(words("dead-host --pid x 10.0.0.1")).output().unwrap(), 2, "x", "--pid x");
     assert_eq!(segment.listed(At::Client), "");
     std::fs::remove_file(file).unwrap();
 }
@@ -212,7 +212,7 @@ fn without_rights_it_says_which_and_exits_with_4() {
     for verb in
         ["dead-host 10.0.0.1", "dead-process 10.0.0.1:80 --hold", "dead-host 10.0.0.1 -- true", "status", "heal"]
     {
-        assert_refused(&nobody(&format!("{named} {verb}")), 4, "CAP_", verb);
+        assert_refused(&nobody(&line_with(&named, verb)), 4, "CAP_", verb);
     }
     for verb in ["status", "up", "down", "kill etcd1"] {
         assert_refused(&nobody(&format!("lab {verb}")), 4, "CAP_SYS_ADMIN", verb);
@@ -290,9 +290,7 @@ fn what_people_type_first_is_understood() {
     for (line, says) in [
         ("dead-process http://10.99.0.2:2379/health?serializable=true", "10.99.0.2:2379"),
         ("dead-host 10.99.0.3,10.99.0.4 --name two --no-require-hits", "10.99.0.3, 10.99.0.4"),
-        ("list", "10.99.0.2:2379"),
-        ("ls", "10.99.0.4"),
-        ("undo two", "healed two"),
+        ("heal two", "healed two"),
     ] {
         let said = segment.playdead(At::Client, line);
         assert!(said.contains(says), "{line}: {said}");

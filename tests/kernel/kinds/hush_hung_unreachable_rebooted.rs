@@ -59,7 +59,7 @@ fn hush_runs_what_stops_the_process_once_it_is_armed_and_tells_when_that_fails()
     let server = segment.serve();
     let seen = segment.watch(BRIEF, || {
         let mut command = testkit::cli::playdead();
-        command.args(["--netns", &segment.name(At::Client), "hush", "10.99.0.2:2379", "[fd99::2]:2379", "--then"]);
+        command.args(["hush", "--netns", &segment.name(At::Client), "10.99.0.2:2379", "[fd99::2]:2379", "--then"]);
         let output = command.arg(format!("kill -9 {}", server.pid())).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         // `kill` returns before a process is gone; this waits for it.

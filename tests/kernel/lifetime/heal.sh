@@ -21,8 +21,8 @@ while True:
 test_it_acts_here_and_names_what_is_active_elsewhere() {
   ip netns add one
   ip netns add two
-  ends 0 playdead --netns one dead-host 10.0.0.1 --name here
-  ends 0 playdead --netns two dead-host 10.0.0.1 --name there
+  ends 0 playdead dead-host --netns one 10.0.0.1 --name here
+  ends 0 playdead dead-host --netns two 10.0.0.1 --name there
   ends 0 ip netns exec one "$PLAYDEAD" heal --no-require-hits
   says "healed here on this host" "there is still active in two; run \`playdead heal there --netns two\`"
   ends 3 ip netns exec one "$PLAYDEAD" heal --no-require-hits there
@@ -38,7 +38,7 @@ test_it_acts_here_and_names_what_is_active_elsewhere() {
 
 test_a_peer_stands_for_the_faults_that_are_about_it_alone() {
   ip netns add one
-  in_one() { playdead --netns one "$@"; }
+  in_one() { playdead_in one "$@"; }
   ends 0 in_one dead-host 10.0.0.1
   ends 0 in_one heal --no-require-hits 10.0.0.1
   says "healed dead-host-10-0-0-1"
@@ -67,11 +67,11 @@ test_a_peer_stands_for_the_faults_that_are_about_it_alone() {
 
 test_a_holder_that_was_stopped_lets_go_too() {
   ip netns add one
-  "$PLAYDEAD" --netns one dead-host 10.0.0.1 --hold --no-require-hits --name held >/run/held &
+  "$PLAYDEAD" dead-host --netns one 10.0.0.1 --hold --no-require-hits --name held >/run/held &
   holder=$!
   eventually [ -s /run/held ]
   kill -STOP "$holder"
-  ends 0 playdead --netns one heal --no-require-hits held --wait 60s
+  ends 0 playdead heal --netns one --no-require-hits held --wait 60s
   says "healed held in one"
   wait "$holder"
 }
@@ -84,8 +84,8 @@ with_slow_reads() { strace -f -o /dev/null -e trace=recvfrom -e inject=recvfrom:
 test_a_namespace_that_cannot_be_read_is_named_and_hides_no_other() {
   ip netns add busy
   ip netns add plain
-  ends 0 playdead --netns busy dead-host 10.0.0.1 --name real
-  ends 0 playdead --netns plain dead-host 10.0.0.2 --name seen
+  ends 0 playdead dead-host --netns busy 10.0.0.1 --name real
+  ends 0 playdead dead-host --netns plain 10.0.0.2 --name seen
   {
     echo "table inet other {"
     printf 'chain c%0250d { }\n' {1..20000}
@@ -104,7 +104,7 @@ test_a_namespace_that_cannot_be_read_is_named_and_hides_no_other() {
 
 test_more_namespaces_than_open_files_are_all_looked_at() {
   for i in $(seq 60); do ip netns add "n$i"; done
-  ends 0 playdead --netns n1 --netns n60 dead-host 10.0.0.1 --name many
+  ends 0 playdead dead-host --netns n1 --netns n60 10.0.0.1 --name many
   ends 0 prlimit --nofile=40:40 "$PLAYDEAD" status
   says "n1" "n60"
   ends 0 prlimit --nofile=40:40 "$PLAYDEAD" heal --no-require-hits --everywhere
@@ -131,7 +131,7 @@ test_a_node_does_not_stand_for_a_partition() {
 
 test_what_has_expired_goes_with_every_change() {
   ip netns add one
-  in_one() { playdead --netns one "$@"; }
+  in_one() { playdead_in one "$@"; }
   is_expired() { in_one status | grep expired; }
   expires() {
     ends 0 in_one dead-host 10.0.0.1 --name old --for 50ms
@@ -154,14 +154,14 @@ test_what_has_expired_goes_with_every_change() {
 
 test_a_fault_that_may_lock_out_has_an_end_and_a_holder_says_who_ended_it() {
   ip netns add one
-  ends 0 playdead --netns one dead-host 10.0.0.1 --allow-lockout
+  ends 0 playdead dead-host --netns one 10.0.0.1 --allow-lockout
   says "for 10 min"
-  ends 0 playdead --netns one dead-host 10.0.0.2
+  ends 0 playdead dead-host --netns one 10.0.0.2
   says "until healed"
-  "$PLAYDEAD" --netns one dead-host 10.0.0.3 --hold --no-require-hits --name held >/run/held 2>&1 &
+  "$PLAYDEAD" dead-host --netns one 10.0.0.3 --hold --no-require-hits --name held >/run/held 2>&1 &
   holder=$!
   eventually grep -q "(name: held)" /run/held
-  ends 0 playdead --netns one heal --no-require-hits held
+  ends 0 playdead heal --netns one --no-require-hits held
   wait "$holder"
   grep "healing after a signal from process .* (e.g. .playdead heal.)" /run/held
 }
@@ -180,12 +180,12 @@ test_a_peer_heals_a_fault_in_one_direction_but_not_a_partition() {
   says "heal split"
   playdead heal --no-require-hits --everywhere
 
-  # Older releases did not mark either in the table's comment.
-  as_older_release() { playdead "$@" --dry-run | sed -E 's/dead-host:(plain|shares=1)/dead-host/' | ip netns exec n1 nft -f -; }
-  as_older_release dead-host 10.0.0.2 --direction from --netns n1
+  # A stored table may mark neither in its comment.
+  without_mark() { playdead "$@" --dry-run | sed -E 's/dead-host:(plain|shares=1)/dead-host/' | ip netns exec n1 nft -f -; }
+  without_mark dead-host 10.0.0.2 --direction from --netns n1
   ends 0 playdead heal --no-require-hits 10.0.0.2 --netns n1
   says "healed"
-  as_older_release partition n1 n2 --one-way --nodes nodes.toml --name split
+  without_mark partition n1 n2 --one-way --nodes nodes.toml --name split
   ends 3 playdead heal --no-require-hits 10.0.0.2 --netns n1
   ends 0 playdead heal --no-require-hits split --netns n1
   says "healed"
@@ -221,7 +221,7 @@ subprocess.run([sys.argv[1], "dead-process", "%s:%d" % server.getsockname()], ch
     ends 0 ip netns exec one python3 -c "$connect_and_kill" "$PLAYDEAD"
     says "1 open connection closed"
     eventually has_no_sockets
-    ends 0 playdead --netns one heal --no-require-hits
+    ends 0 playdead heal --netns one --no-require-hits
     prints_nothing ip netns exec one nft list tables
     eventually has_no_sockets
   done

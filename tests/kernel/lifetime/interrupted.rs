@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::Instant;
 
 use nix::sys::signal::Signal;
-use testkit::cli::{playdead, timeless, words};
+use testkit::cli::{playdead, timeless, with_options, words};
 use testkit::net::{At, Segment, ip};
 
 const DEAD: &str = "dead-host 10.99.0.2 fd99::2";
@@ -21,8 +21,8 @@ fn what_has_no_lease_is_not_renewed() {
     // In one place it has none: then it is renewed in no other either.
     segment.playdead(At::Peer, &format!("{DEAD} --name open --for 1m"));
     let mut both = playdead();
-    both.args(["--netns", &segment.name(At::Peer), "--netns", &segment.name(At::Client)]);
-    assert_eq!(both.args(words("renew open --for 1h")).output().unwrap().status.code(), Some(1));
+    both.args(["renew", "--netns", &segment.name(At::Peer), "--netns", &segment.name(At::Client)]);
+    assert_eq!(both.args(words("open --for 1h")).output().unwrap().status.code(), Some(1));
     assert!(segment.status(At::Peer)[0]["left_ms"].as_u64() <= Some(60_000));
     // One that comes and goes has a lease for each time, which is its process's.
     segment.heal(At::Client);
@@ -61,8 +61,7 @@ fn a_hold_under_nohup_outlives_the_terminal() {
     let mut nohup = Command::new("nohup");
     nohup
         .arg(playdead().get_program())
-        .args(["--netns", &segment.name(At::Client)])
-        .args(words(DEAD))
+        .args(with_options(&["--netns", &segment.name(At::Client)], words(DEAD)))
         .args(["--hold", "--no-require-hits"]);
     let held = segment.hold_by(At::Client, nohup);
     held.send(Signal::SIGHUP);
@@ -94,7 +93,7 @@ fn signals_are_passed_on_to_the_command() {
     for (signal, healed) in [(Signal::SIGTERM, true), (Signal::SIGINT, true), (Signal::SIGUSR1, false)] {
         let segment = Segment::new();
         let mut command = playdead();
-        command.args(["--netns", &segment.name(At::Client)]).args(words(DEAD)).args(["--", "sh", "-c"]);
+        command.args(with_options(&["--netns", &segment.name(At::Client)], words(DEAD))).args(["--", "sh", "-c"]);
         // After the signal, the command runs until its input is closed.
         command.arg(
             "trap 'echo signalled; read -r line; exit 42' TERM INT USR1; echo ready; while :; do sleep 0.02; done",
@@ -135,7 +134,8 @@ fn killed_at_any_moment_it_leaves_the_whole_fault_or_none() {
         }
         assert!(turn < 300, "the kills miss the commit: {} left the fault, {} nothing", seen[0], seen[1]);
         let mut command = playdead();
-        let mut child = command.args(["--netns", &segment.name(At::Client)]).args(words(&line)).spawn().unwrap();
+        let mut child =
+            command.args(with_options(&["--netns", &segment.name(At::Client)], words(&line))).spawn().unwrap();
         sleep(delay);
         child.kill().unwrap();
         child.wait().unwrap();

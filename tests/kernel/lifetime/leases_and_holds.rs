@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use playdead::linux::netns::NetNs;
-use testkit::cli::{program, tool};
+use testkit::cli::{program, tool, with_options};
 use testkit::counters::matched_packets;
 use testkit::eventually;
 use testkit::process::is_running;
@@ -40,7 +40,7 @@ impl Alone {
     fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(program());
         // Who may have called sudo for the tests is none of its business.
-        command.env_remove("SUDO_UID").args(["--netns", &self.name]).args(words);
+        command.env_remove("SUDO_UID").args(with_options(&["--netns", &self.name], words));
         command
     }
 
@@ -313,7 +313,7 @@ fn a_fault_that_ended_before_its_command_is_told_of() {
 fn a_lease_that_is_renewed_in_some_of_the_places_only_is_a_failure() {
     let (one, other) = (Alone::new(), Alone::new());
     one.succeed(&["dead-host", PEER, "--for", "1m", "--name", "some"]);
-    let renewed = one.playdead(&["--netns", &other.name, "renew", "some", "--for", "2m"]);
+    let renewed = one.playdead(&["renew", "--netns", &other.name, "some", "--for", "2m"]);
     let expected = format!("cannot renew some in {}: no such fault", other.name);
     assert!(renewed.status.code() == Some(1) && said(&renewed).contains(&expected), "{renewed:?}");
 }
@@ -339,8 +339,8 @@ fn signals_that_were_blocked_by_who_started_it_are_heard() {
                   os.execv(sys.argv[1], sys.argv[1:])";
     let blocked = |words: &[&str]| {
         let mut command = tool("python3");
-        command.args(["-c", script, program(), "--netns", &alone.name]);
-        command.env_remove("SUDO_UID").args(words).stdout(Stdio::null()).stderr(Stdio::null());
+        command.args(["-c", script, program()]).args(with_options(&["--netns", &alone.name], words));
+        command.env_remove("SUDO_UID").stdout(Stdio::null()).stderr(Stdio::null());
         command
     };
     assert_eq!(blocked(&["dead-host", PEER, "--", "sh", "-c", "exit 6"]).status().unwrap().code(), Some(6));
@@ -412,7 +412,7 @@ fn an_answer_that_is_lost_is_not_taken_for_a_failure() {
         // strace counts calls per thread, so only the main thread, which commits, is traced.
         command.args(["-qq", "-e", "trace=sendto,recvfrom"]);
         command.args((!inject.is_empty()).then(|| format!("--inject={inject}")));
-        command.args([program(), "--netns", &alone.name, "dead-host", PEER]);
+        command.args([program(), "dead-host", "--netns", &alone.name, PEER]);
         command.env_remove("SUDO_UID").output().unwrap()
     };
     let plain = trace("");

@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Output, Stdio};
 
 use playdead::linux::netns::NetNs;
-use testkit::cli::{playdead, words};
+use testkit::cli::{playdead, with_options, words};
 use testkit::eventually;
 use testkit::net::{At, Segment};
 
@@ -17,7 +17,7 @@ fn full() -> Stdio {
 
 fn command(segment: &Segment, line: &str) -> Command {
     let mut command = playdead();
-    command.args(["--netns", &segment.name(At::Client)]).args(words(line));
+    command.args(with_options(&["--netns", &segment.name(At::Client)], words(line)));
     command
 }
 

@@ -8,16 +8,16 @@ inject() {
   daemon /run/http-8080.log ip netns exec peer python3 -m http.server --bind 10.0.0.2 8080
   server=$daemon_pid
   eventually ip netns exec client curl -s -o /dev/null http://10.0.0.2:8080
-  ends 0 playdead --netns client "$@"
+  ends 0 playdead_in client "$@"
 }
 
 heal() {
-  ends 0 playdead --netns client heal --no-require-hits
+  ends 0 playdead heal --netns client --no-require-hits
   ends 0 ip netns exec client curl -s -o /dev/null http://10.0.0.2:8080
   kill "$server"
 }
 
-sees() { ends 0 playdead --netns client probe 10.0.0.2:8080 --expect "$@"; }
+sees() { ends 0 playdead probe --netns client 10.0.0.2:8080 --expect "$@"; }
 
 test_a_dead_host_is_silent() {
   inject dead-host 10.0.0.2
@@ -63,6 +63,6 @@ test_a_bad_link_can_be_injected() {
 
 test_a_slow_link_delays_packets() {
   link a b
-  ends 0 playdead --netns a slow 10.0.0.2 --delay 50ms --privileged -- ip netns exec a ping -c2 -i0.2 10.0.0.2
+  ends 0 playdead slow --netns a 10.0.0.2 --delay 50ms --privileged -- ip netns exec a ping -c2 -i0.2 10.0.0.2
   echo $said | grep -E 'mdev = [1-9][0-9]{2}\.'
 }

@@ -4,6 +4,8 @@
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kit/src/sudo.sh"
 
+PREPARE_OPTIONS='{"dry-run": false, "is-step": false, "hit-check": "Required", "allows-no-hits": true}'
+
 test_command_keeps_the_callers_environment_streams_and_exit_code() {
   hosts 1
   export VIRTUAL_ENV=/run/venv LD_LIBRARY_PATH=/run/lib PATH=/run/venv/bin:$PATH
@@ -115,13 +117,16 @@ test_denial_prints_a_sudoers_line_that_works() {
   # A rule for the installed playdead also serves a copy elsewhere.
   sudoers 'Defaults secure_path=/run/bin' 'tester ALL=(root) NOPASSWD: /run/bin/playdead session'
   ends 0 as_tester "$program" dead-host 10.0.0.1 --no-require-hits -- true
-  # Older releases reject unknown requests like this.
+
+  # It must have the same version.
   rm /run/bin/playdead
-  printf '%s\n' '#!/bin/sh' "jq -c --unbuffered '{error: .do, code: 2}'" >/run/bin/playdead
+  printf '%s\n' '#!/bin/sh' "jq -c --unbuffered '{ok: {version: \"9.1.0\"}}'" >/run/bin/playdead
   chmod 755 /run/bin/playdead
   sudoers 'Defaults secure_path=/run/bin:/usr/bin' 'tester ALL=(root) NOPASSWD: /run/bin/playdead session'
-  ends 4 as_tester "$program" dead-host 10.0.0.1 -- true
-  says 'different version'
+  for arguments in 'dead-host 10.0.0.1 -- true' doctor session; do
+    ends 4 as_tester "$program" $arguments </dev/null
+    says "sudo runs playdead 9.1.0, but this is $("$program" --version); install the same version"
+  done
 }
 
 test_terminal_serves_the_password_prompt_and_then_the_command() {
@@ -155,12 +160,15 @@ test_session_runs_nothing_as_root_for_its_caller() {
   # The etcd member makes --split check the health of all members.
   hold() {
     jq -cn --argjson location "$1" '
-                {open: {"etcd-access": {}, verbose: false, cluster: {"other-names": "rejected", nodes: [
-                    {location: {local: {netns: "n1"}}, node: {name: "a", addresses: [], client_port: 80, check: "etcd"}},
-                    {location: $location,
-                     node: {name: "b", addresses: [], client_port: 80, check: {command: "touch /run/work/ran"}}}]}}},
-                {prepare: {injection: {subject: {partition: {sides: {split: "halves"}, seed: 1, "one-way": false,
-                    lifetime: null, overrides: {replace: false, "allow-lockout": false, "allow-host-network": false}}}}}},
+                {addresses: [], client_port: 80, access: {server_names: []},
+                 port_origins: {client: "user", peer: "user"}} as $node |
+                {open: {"etcd-access": {server_names: []}, verbose: false, cluster: {"has-kube-pods": false, "other-names": "rejected", nodes: [
+                    {location: {local: {netns: "n1"}}, servers: [], node: ($node + {name: "a", check: "etcd"})},
+                    {location: $location, servers: [],
+                     node: ($node + {name: "b", check: {command: "touch /run/work/ran"}})}]}}},
+                {prepare: [{subject: {partition: {sides: {split: "halves"}, seed: 1, "one-way": false, separate: false,
+                    lifetime: "Held", overrides: {replace: false, "allow-lockout": false, "allow-host-network": false}}}},
+                    '"$PREPARE_OPTIONS"']},
                 {commit: {}}
                 | {do: "delegate", call: .}' | as_tester playdead session
   }
@@ -174,8 +182,9 @@ test_session_runs_nothing_as_root_for_its_caller() {
 }
 
 test_session_does_not_follow_a_path_given_as_a_lab_name() {
-  jq -cn '{open: {"etcd-access": {}, verbose: false, cluster: {"other-names": {"in-lab": "/run/secret"}, nodes: []}}},
-            {prepare: {injection: {subject: {fault: {request: {kind: "dead-host", peers: ["10.0.0.1"]}, selectors: [{node: "etcd1"}]}}}}}
+  jq -cn '{open: {"etcd-access": {server_names: []}, verbose: false, cluster: {"has-kube-pods": false, "other-names": {"in-lab": "/run/secret"}, nodes: []}}},
+            {prepare: [{subject: {fault: {request: {kind: "dead-host", peers: ["10.0.0.1"]}, selectors: [{node: "etcd1"}], seed: 0}}},
+                '"$PREPARE_OPTIONS"']}
             | {do: "delegate", call: .}' >request
   SUDO_UID=$(id -u tester) strace -fo trace -e trace=%file playdead session <request | jq -es '.[1].code == 1'
   grep -q /etc/netns trace

@@ -10,7 +10,7 @@ test_a_stopped_process_acknowledges_the_last_request() {
   # curl's cached round trip time would shorten the probe's retransmission timeout.
   ip -n client tcp_metrics flush
 
-  playdead --netns peer slow 10.0.0.1 --delay 100ms --privileged -- \
-    "$PLAYDEAD" --netns client probe 10.0.0.2:8080 --only writing --timeout 2s --json >/run/probe.json
+  playdead slow --netns peer 10.0.0.1 --delay 100ms --privileged -- \
+    "$PLAYDEAD" probe --netns client 10.0.0.2:8080 --only writing --timeout 2s --json >/run/probe.json
   jq -e '[.. | .outcome? | strings] | unique == ["acknowledged"]' /run/probe.json || fail "$(cat /run/probe.json)"
 }

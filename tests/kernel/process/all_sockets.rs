@@ -168,7 +168,7 @@ fn a_connection_that_is_newer_than_the_plan_also_gets_all_that_was_written() {
     let mut server = segment.serve();
     let at = (jiff::Timestamp::now() + Duration::from_secs(5)).to_string();
     let mut command = testkit::cli::playdead();
-    command.args(["-v", "--netns", &segment.name(At::Peer), "dead-process", "10.99.0.2:2379", "--at", &at]);
+    command.args(["-v", "dead-process", "--netns", &segment.name(At::Peer), "10.99.0.2:2379", "--at", &at]);
     let mut playdead = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut log = BufReader::new(playdead.stderr.take().unwrap()).lines().map(Result::unwrap);
     assert!(log.any(|line| line.contains("passed the safety checks")));
@@ -307,8 +307,8 @@ fn an_invisible_process_is_assumed_to_connect_to_its_own_port_unless_others_are_
         let mut server = segment.serve();
         let inject = |options: &[&str]| {
             let mut command = Command::new("unshare");
-            command.args(["--pid", "--fork", "--mount-proc", program(), "--netns", &segment.name(at)]);
-            let output = command.args(["dead-process", "10.99.0.2:2379", "--replace"]).args(options).output().unwrap();
+            command.args(["--pid", "--fork", "--mount-proc", program(), "dead-process", "--netns", &segment.name(at)]);
+            let output = command.args(["10.99.0.2:2379", "--replace"]).args(options).output().unwrap();
             assert!(output.status.success(), "{output:?}");
             String::from_utf8(output.stderr).unwrap()
         };

@@ -66,7 +66,7 @@ fn on_a_kernel_that_has_all_every_kind_is_ok_and_looking_changes_nothing() {
     let segment = Segment::new();
     let before = ALL.map(|at| segment.listed(at));
     let places = ALL.map(|at| segment.name(at));
-    let output = playdead().args(places.iter().flat_map(|name| ["--netns", name])).arg("doctor").output().unwrap();
+    let output = playdead().arg("doctor").args(places.iter().flat_map(|name| ["--netns", name])).output().unwrap();
     let text = stdout_of(&output);
     for place in &places {
         for what in verb::ALL.into_iter().chain(["rules", "--hold"]) {
@@ -212,7 +212,7 @@ fn in_a_user_namespace_of_ones_own_every_kind_is_ok_and_a_loopback_device_that_i
 
 #[test]
 fn a_place_that_is_not_there_is_one_line_and_no_document() {
-    let output = playdead().args(["--netns", "no-such-place", "doctor"]).output().unwrap();
+    let output = playdead().args(["doctor", "--netns", "no-such-place"]).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     assert_eq!(output.stdout, b"");
     assert!(String::from_utf8_lossy(&output.stderr).contains("no-such-place"));

@@ -119,13 +119,13 @@ fn whoever_has_no_rights_gets_the_same_text() {
 fn of_several_places_each_is_printed_with_its_name() {
     let segment = Segment::new();
     let both = ["--netns", &segment.name(At::Client), "--netns", &segment.name(At::Peer)];
-    let output = playdead().args(both).args(words("dead-host 10.99.0.2 --name x --dry-run")).output().unwrap();
+    let output = playdead().args(words("dead-host 10.99.0.2 --name x --dry-run")).args(both).output().unwrap();
     let text = stdout_of(&output);
     for at in [At::Client, At::Peer] {
         assert!(text.contains(&format!("# x in {}\n", segment.name(at))), "{text}");
         assert_eq!(segment.listed(at), "");
     }
-    let json = playdead().args(both).args(words("--json dead-host 10.99.0.2 --dry-run")).output().unwrap();
+    let json = playdead().args(words("--json dead-host 10.99.0.2 --dry-run")).args(both).output().unwrap();
     let document: serde_json::Value = serde_json::from_str(&stdout_of(&json)).unwrap();
     assert_eq!(document["dry_run"].as_array().unwrap().len(), 2);
     assert!(document["dry_run"][0]["rules"].as_str().unwrap().contains("table inet playdead-"));

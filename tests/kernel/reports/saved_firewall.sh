@@ -23,9 +23,9 @@ chmod +x /run/bin/save_and_load
 
 # round_trip NAMESPACE FAULT...
 round_trip() {
-  ends 0 playdead --netns "$@"
+  ends 0 playdead_in "$@"
   save_and_load "$1" || fail "cannot load the listing of $*"
-  ends 0 playdead --netns "$1" heal --no-require-hits --all
+  ends 0 playdead heal --netns "$1" --no-require-hits
 }
 
 # print_sender_of_refusal ADDRESS: the kernel drops an ICMP error with a wrong checksum.
@@ -45,13 +45,13 @@ print(socket.inet_ntop(family, error[address]))' "$1"
 test_a_restored_firewall_has_its_own_table_and_a_fault_that_works_and_heals() {
   serve
   ip netns exec n1 nft add table inet firewall
-  ends 0 playdead --netns n1 dead-process "${PORTS[@]}" --for 1h --name db
+  ends 0 playdead dead-process --netns n1 "${PORTS[@]}" --for 1h --name db
   ip netns exec n1 nft list ruleset >saved.nft
   ip netns exec n1 nft flush ruleset
   ip netns exec n1 nft -f saved.nft
   ends 7 ip netns exec n1 curl -m 60 10.0.0.2:7000
   for peer in 10.0.0.2 fd00::2; do [ "$(print_sender_of_refusal $peer)" = $peer ]; done
-  ends 0 playdead --netns n1 heal --no-require-hits db
+  ends 0 playdead heal --netns n1 --no-require-hits db
   [ "$(ip netns exec n1 nft list tables)" = 'table inet firewall' ]
 }
 
@@ -65,8 +65,8 @@ test_every_kind_loads_with_and_without_a_lease() {
     round_trip n1 $kind 10.0.0.2 fd00::2 --for 1h
   done
   round_trip n1 dead-host 10.0.0.0/24 fd00::/64 --except 10.0.0.3,fd00::3 --with 10.0.0.1,fd00::1
-  ends 0 playdead --netns n1 slow 10.0.0.2 fd00::2 --delay 1ms --privileged --no-require-hits -- save_and_load n1
-  ends 0 playdead --netns n1 slow "${PORTS[@]}" --delay 1ms --for 1h --privileged --no-require-hits -- save_and_load n1
+  ends 0 playdead slow --netns n1 10.0.0.2 fd00::2 --delay 1ms --privileged --no-require-hits -- save_and_load n1
+  ends 0 playdead slow --netns n1 "${PORTS[@]}" --delay 1ms --for 1h --privileged --no-require-hits -- save_and_load n1
 }
 
 # tier: slow
@@ -88,7 +88,7 @@ test_the_rules_on_both_sides_of_nat_load() {
   nft 'table ip nat { chain pre { type nat hook prerouting priority -100; ip daddr 10.96.0.1 dnat to 10.0.0.2; }; }'
   for fault in 'dead-host 10.0.0.2' 'dead-process 10.0.0.2:7000'; do
     round_trip n0 $fault --for 1h
-    ends 0 playdead --netns n1 $fault --privileged --no-require-hits -- save_and_load n0
+    ends 0 playdead_in n1 $fault --privileged --no-require-hits -- save_and_load n0
   done
 }
 
@@ -96,7 +96,7 @@ test_the_rules_on_both_sides_of_nat_load() {
 test_a_held_fault_loads_with_the_flows_that_it_has_recorded() {
   serve
   for fault in 'lossy --percent 100 10.0.0.2 fd00::2' "dead-process ${PORTS[*]}" "hung-process ${PORTS[*]}"; do
-    ends 0 playdead --netns n1 $fault --require-hits --privileged -- sh -c '
+    ends 0 playdead_in n1 $fault --require-hits --privileged -- sh -c '
       for host in 10.0.0.2 fd00::2; do
         ip netns exec n1 ping -qc1 -W0.1 $host
         ip netns exec n1 bash -c "echo >/dev/udp/$host/7000"

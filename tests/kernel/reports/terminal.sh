@@ -83,7 +83,9 @@ test_verdicts_are_coloured_only_on_a_terminal_and_without_no_color() {
   on_terminal 0 'TERM=dumb CLICOLOR_FORCE=1 playdead doctor | cat'
   says "${escape}[32mok${escape}[0m"
 
-  for line in 'NO_COLOR=1 playdead doctor' 'TERM=dumb playdead doctor' 'playdead doctor | cat' 'playdead doctor --json'; do
+  on_terminal 0 'TERM=dumb env -u CI playdead doctor'
+  [[ $said != *"$escape"* ]] || fail "$said"
+  for line in 'NO_COLOR=1 playdead doctor' 'playdead doctor | cat' 'playdead doctor --json'; do
     for environment in '' CI=true; do
       on_terminal 0 "$environment $line"
       says ok
@@ -146,15 +148,15 @@ test_a_no_break_space_is_named() {
     "fault = 'dead-host n1${space}--node n2'"; do
     printf '%s\n[[steps]]\n%s\n' "$(cat nodes.toml)" "$step" >scenario.toml
     ends 2 playdead run scenario.toml
-    says 'a no-break space (U+00A0)'
+    says 'the invisible character \u{a0}'
   done
   echo "nodes.n1 = {${space}netns = 'n1' }" >pasted.toml
   ends 2 playdead status --nodes pasted.toml
-  says 'pasted.toml:1: ' 'a no-break space (U+00A0)'
+  says 'pasted.toml:1: ' 'the invisible character \u{a0}'
   ends 2 playdead dead-host 10.0.0.1 "--for${space}1s"
-  says 'a no-break space (U+00A0)'
+  says 'the invisible character \u{a0}'
 
   echo "nodes.n1 = { bogus = 1 } # harmless${space}here" >pasted.toml
   ends 2 playdead status --nodes pasted.toml
-  [[ $said != *no-break* ]] || fail "$said"
+  [[ $said != *invisible* ]] || fail "$said"
 }

@@ -21,15 +21,13 @@ EOF
     printf '\xef\xbb\xbf'
     cat crlf.toml
   } >bom.toml
-  for file in lf crlf twice bom; do
+  iconv -t UTF-16 crlf.toml >wide.toml
+  for file in lf crlf twice bom wide; do
     ends 3 playdead run $file.toml --seed 1 --json
     jq -en 'input | (.failed | length == 1) and (.failed[0] | test("^step 1 .line 2.*exit code 1"))' <<<"$said"
   done
   printf '[nodes.a]\r\nnetns = "n1"\r\ncheck.command = """\r\n! echo LOST | grep -q LOST\r\n"""\r\n' >nodes.toml
   becomes '^a:[a-z]+/no '
-  iconv -t UTF-16 lf.toml >wide.toml
-  ends 2 playdead run wide.toml
-  says "UTF-16; save it as UTF-8"
 }
 
 test_a_node_outside_the_nodes_table_is_never_dropped_silently() {

@@ -130,7 +130,7 @@ test_the_record_has_the_command_that_replays_the_storm() {
   [ "$first_plan" = "$(plan second)" ]
   cmp words first-words
 
-  ends 3 playdead --seed=5 storm $random --out=third --json -- true --password hunter2 https://me:hunter2@db
+  ends 3 playdead storm --seed=5 $random --out=third --json -- true --password hunter2 https://me:hunter2@db
   says '"replay":"' ' --json --seed 5 -- true --password '
   ends 1 grep -r hunter2 third - <<<"$said"
 }

@@ -13,7 +13,7 @@ fn session_in(segment: &Segment) -> Session {
     // With an empty PATH nothing could be started.
     Session::start(
         playdead()
-            .args(["--netns", &segment.name(At::Client), "session"])
+            .args(["session", "--netns", &segment.name(At::Client)])
             .envs([("PATH", ""), ("PLAYDEAD_TRUST_CLIENT", "1")]),
     )
 }

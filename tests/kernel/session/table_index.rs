@@ -10,7 +10,7 @@ use testkit::session::Session;
 
 /// A session that has already listed the client's tables, and has an unrelated fault that keeps its socket open.
 fn warm_session(segment: &Segment) -> Session {
-    let mut session = Session::start(playdead().args(["--netns", &segment.name(At::Client), "session"]));
+    let mut session = Session::start(playdead().args(["session", "--netns", &segment.name(At::Client)]));
     inject(&mut session, "unrelated", "10.99.0.99");
     session
 }

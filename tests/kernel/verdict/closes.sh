@@ -10,7 +10,7 @@ test_an_idle_client_that_exits_is_no_hit_of_any_kind() {
   daemon redis.log redis-server --port 6379 --save ''
   eventually redis-cli ping
   local idle='exec 3<>/dev/tcp/127.0.0.1/6379; until grep -q active log; do sleep 0.05; done; sleep 0.5'
-  for fault in dead-host dead-process 'dead-process --open-connections '{reset,keep} hung-process rebooted \
+  for fault in dead-host dead-process 'dead-process --open-connections reset' hung-process rebooted \
     'lossy --percent 100' 'slow --delay 1ms' 'dead-host --scope command' 'dead-process --scope command' \
     'flap dead-host --down 1m --up 1m'; do
     # shellcheck disable=SC2086 # A kind and flags.

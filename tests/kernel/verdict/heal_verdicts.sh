@@ -264,7 +264,7 @@ test_a_partition_that_lost_a_share_fails() {
 test_raw_counts_are_no_evidence() {
   inject --proto ip --dry-run | sed 's/checks_/other_/' | ip netns exec n1 nft -f -
   request
-  heal_fails 'its hits are unknown'
+  heal_fails 'has no readable record of its hits'
 }
 
 test_only_the_healed_faults_are_judged() {

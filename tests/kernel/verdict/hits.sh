@@ -7,7 +7,7 @@ test_router_solicitations_and_multicast_reports_are_no_hits() {
   hosts 2
   nodes 2
   eventually sh -c 'ip -n n1 addr show eth0 scope link -tentative | grep -q inet6'
-  ends 3 playdead --nodes nodes.toml dead-host n1 --require-hits --privileged -- sh -ec '
+  ends 3 playdead dead-host --nodes nodes.toml n1 --require-hits --privileged -- sh -ec '
           for n in 1 2; do
             ip -n n$n addr add ff05::$n/128 dev eth0 autojoin
             ip -n n$n addr add 239.0.0.$n/32 dev eth0 autojoin
@@ -23,7 +23,7 @@ test_router_solicitations_and_multicast_reports_are_no_hits() {
 test_duplicate_address_detection_is_no_hit() {
   hosts 2
   nodes 2
-  ends 3 playdead --nodes nodes.toml dead-host n1 --require-hits --privileged -- sh -ec '
+  ends 3 playdead dead-host --nodes nodes.toml n1 --require-hits --privileged -- sh -ec '
           ip -n n1 addr add fd00::1/64 dev eth0
           while ip -n n1 addr show eth0 tentative | grep -q inet6; do sleep 0.05; done'
   says 'matched no packets'

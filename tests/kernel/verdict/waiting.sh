@@ -35,7 +35,7 @@ test_a_request_that_has_waited_since_an_earlier_fault_counts_when_it_is_reset() 
   host=10.0.0.2 peer=10.0.0.2 where='--netns n1'
   waiting_request_is_reset rebooted
   host=fd00::2 peer='[fd00::2]'
-  waiting_request_is_reset dead-process --open-connections keep
+  waiting_request_is_reset rebooted
 }
 
 # tier: slow

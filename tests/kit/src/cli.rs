@@ -1,6 +1,7 @@
 //! The playdead binary under test, and helpers for its arguments and output.
 
 use std::env;
+use std::ffi::{OsStr, OsString};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::LazyLock;
 
@@ -34,6 +35,20 @@ pub fn tool(name: &str) -> Command {
 /// The words of a command line: separated by blanks, none quoted.
 pub fn words(line: &str) -> impl Iterator<Item = &str> {
     line.split_whitespace()
+}
+
+/// The arguments, with `options` after the subcommand, and after the kind of a flap.
+pub fn with_options(options: &[&str], arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Vec<OsString> {
+    let mut all: Vec<OsString> = arguments.into_iter().map(|argument| argument.as_ref().into()).collect();
+    let subcommand = all.iter().position(|word| word != "flap" && !word.as_encoded_bytes().starts_with(b"-"));
+    let after = subcommand.map_or(all.len(), |index| index + 1);
+    all.splice(after..after, options.iter().map(OsString::from));
+    all
+}
+
+/// Like [`with_options`], for a line.
+pub fn line_with(options: &str, line: &str) -> String {
+    with_options(&[options], line.split(' ')).join(" ".as_ref()).into_string().unwrap()
 }
 
 /// What was printed on standard output by a command that succeeded.

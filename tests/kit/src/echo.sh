@@ -70,7 +70,7 @@ export KILL_SERVER='kill -9 $(cat /run/n2.pid); while ip netns exec n2 ss -Hltun
 export PLACES=('--netns n1' '' '--netns n2')
 
 reachable() { ip netns exec n1 ping -qc1 -W1 10.0.0.2 >/dev/null; }
-status_is() { playdead --netns n1 --json status | jq -en "input.faults | $1"; }
+status_is() { playdead status --netns n1 --json | jq -en "input.faults | $1"; }
 has_no_tables() { prints_nothing ip netns exec n1 nft list tables; }
 
 hosts 2

@@ -91,7 +91,7 @@ impl Lab {
         // Loopback stays open for the test's own queries.
         let with = if on_its_machine { "--with 10.77.0.0/24 fd77::/64" } else { "" };
         let peers: Vec<_> = named.iter().map(|port| format!("{node}:{port}")).collect();
-        self.done(&format!("{} dead-process {} {with}", places.join(" "), peers.join(" ")));
+        self.done(&format!("dead-process {} {} {with}", places.join(" "), peers.join(" ")));
     }
 
     /// Writes a file that is gone with the lab.

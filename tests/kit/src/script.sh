@@ -127,6 +127,9 @@ jq() {
 
 playdead() { "$PLAYDEAD" "$@"; }
 
+# playdead_in NETNS SUBCOMMAND [ARGUMENT...]
+playdead_in() { playdead "$2" --netns "$1" "${@:3}"; }
+
 # A link between two new namespaces, with 10.0.0.1 and 10.0.0.2 on it.
 link() {
   ip netns add "$1"; ip netns add "$2"

@@ -246,7 +246,7 @@ impl Hosts {
     /// Heals by a playdead on the host itself.
     pub(crate) fn heal(&self, hosts: &[&str]) {
         for host in hosts {
-            self.done("x", &format!("--netns {} heal --no-require-hits", self.ns(host)));
+            self.done("x", &format!("heal --netns {} --no-require-hits", self.ns(host)));
         }
     }
 

@@ -202,7 +202,6 @@ fn unsafe_code_stands_in_exactly_these_files() {
         "netlink/nat/mod",
         "netns",
         "process/environment",
-        "process/mod",
         "process/privilege",
         "thread",
         "timer",

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::Serialize;
+use strum::IntoEnumIterator;
 
 use super::accepted::describe_accepted;
 use super::details::{indented, sections};
@@ -90,7 +91,7 @@ impl EtcdSummary {
         let has_run = |name: &str| rows.iter().any(|row| row.kind == name && has_reached_fault(row));
         let mut names = Vec::new();
         if self.options.pair.is_some() {
-            names.extend(PairFailure::ALL.map(PairFailure::name).into_iter().filter(|name| !has_run(name)));
+            names.extend(PairFailure::iter().map(PairFailure::name).filter(|name| !has_run(name)));
         }
         if self.options.plans.is_empty() {
             names.push("the rounds with one copy");

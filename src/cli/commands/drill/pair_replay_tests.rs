@@ -1,6 +1,7 @@
 //! Replays the drills of `--leads` that `scripts/record-drills` has saved, as `replay_tests` does for the others.
 
 use expect_test::expect_file;
+use strum::IntoEnumIterator;
 
 use super::etcd_report::EtcdSummary;
 use super::options::DEFAULT_LIMIT;
@@ -13,7 +14,7 @@ fn replay(drill: &str, problems: &str) {
     let reports: Vec<_> = recordings.iter().map(|(_, recording)| recording.judge()).collect();
     let mut rounds: Vec<_> = reports.iter().map(|report| report.kind).collect();
     rounds.dedup();
-    assert_eq!(rounds, PairFailure::ALL.map(PairFailure::name), "{drill} lacks a round");
+    assert_eq!(rounds, Vec::from_iter(PairFailure::iter().map(PairFailure::name)), "{drill} lacks a round");
 
     let mut found = Vec::new();
     for report in reports.iter().filter(|report| report.fails_drill()) {

@@ -54,8 +54,7 @@ impl NotePrinter {
         }
 
         for gap in &healed.evidence.gaps {
-            // The notes of an older remote host begin with its name.
-            let is_printed = self.printed.borrow().iter().any(|note| note.ends_with(gap));
+            let is_printed = self.printed.borrow().contains(gap);
             let text = describe_gap(name, gap);
             if differences.contains(gap) {
                 self.tip(text);

@@ -1,7 +1,6 @@
 //! The commands that `lab up` suggests. They must work when pasted into the shell that ran `lab up`.
 
 use crate::lab::{DEFAULT_NAME, Node, Role};
-use crate::linux::process::tool::find_on_path;
 use crate::linux::rights::is_started_for_other_user;
 use crate::shell;
 
@@ -14,7 +13,7 @@ pub(super) fn suggestions(lab: &str, nodes: &[Node]) -> String {
     // playdead may not be on the `PATH`.
     let playdead = shell::quote(std::env::args_os().next().unwrap_or_else(|| "playdead".into()));
 
-    let client = if find_on_path("curl").is_some() {
+    let client = if which::which("curl").is_ok() {
         format!("curl -sS -m 2 {member}:2379/health")
     } else {
         // probe would look the member's name up in a nodes file first.

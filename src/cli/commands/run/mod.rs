@@ -4,6 +4,7 @@ pub(super) mod dry_run;
 mod progress;
 mod replay;
 mod steps;
+mod stored_step;
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -50,18 +51,8 @@ pub(in crate::cli) fn storm(selection: &Selection, args: &StormArgs, json: bool)
 
 /// Quotes COMMAND for the shell.
 pub(super) fn shell_command(command: &[OsString]) -> Result<String, Usage> {
-    let arguments = command.iter().map(|arg| arg.to_str().ok_or("COMMAND is not valid UTF-8"));
-    let arguments: Vec<_> = arguments.collect::<Result<_, _>>().map_err(|error| Usage(error.into()))?;
-    let words: Result<Vec<_>, _> = arguments.into_iter().map(shell_word).collect();
-    Ok(words?.join(" "))
-}
-
-/// shlex would break up a script with escapes, and the user could not recognize it in messages.
-fn shell_word(argument: &str) -> Result<String, Usage> {
-    if argument.contains('\n') {
-        return Ok(shell::single_quoted(argument));
-    }
-    shlex::try_quote(argument).map(String::from).map_err(|_| Usage("COMMAND contains a NUL byte".into()))
+    let words: Option<Vec<_>> = command.iter().map(|word| word.to_str().map(shell::for_sh)).collect();
+    Ok(words.ok_or_else(|| Usage("COMMAND is not valid UTF-8".into()))?.join(" "))
 }
 
 fn run_plan(

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 
 use anyhow::{Result, bail};
 
+use super::stored_step;
 use crate::cli::args::parse::{InvalidLine, parse};
 use crate::cli::args::{CommitArgs, FaultCommand, TlsArgs, Verb};
 use crate::error::Usage;
@@ -62,8 +63,8 @@ fn probe(text: &str) -> Result<ProbeStep> {
     let Verb::Probe(args) = parse_step(text, None)? else {
         bail!(Usage("a probe step takes PEER:PORT followed by probe options".into()))
     };
-    if !args.command.is_empty() || args.brief || !args.peer.is_empty() {
-        bail!(Usage("-- COMMAND, --brief and --peer are not allowed in a step".into()));
+    if !args.command.is_empty() || args.brief {
+        bail!(Usage("-- COMMAND and --brief are not allowed in a step".into()));
     }
     let request = args.request();
     if request.verifies_faults() {
@@ -80,9 +81,12 @@ fn parse_step(text: &str, seed: Option<u64>) -> Result<Verb> {
     if arguments.is_empty() {
         bail!(Usage("the step is empty".into()));
     }
-    let seed = seed.map(|seed| format!("--seed={}", step_seed(seed)));
-    let arguments: Vec<_> =
-        std::iter::once("playdead".to_owned()).chain(seed).chain(arguments).map(OsString::from).collect();
+    let mut arguments = stored_step::convert(arguments);
+    if let Some(seed) = seed {
+        let after_kind = if arguments[0] == "flap" { 2 } else { 1 };
+        arguments.insert(after_kind.min(arguments.len()), format!("--seed={}", step_seed(seed)));
+    }
+    let arguments: Vec<_> = std::iter::once("playdead".to_owned()).chain(arguments).map(OsString::from).collect();
     let cli = parse(arguments.clone()).map_err(|error| Usage(InvalidLine::in_step(&error, &arguments).message))?;
     if cli.strict {
         bail!(unsupported("--strict", "set `strict = true` at the top of the scenario"));

@@ -18,6 +18,7 @@ pub(in crate::drill) use self::recording::{
     Answer, Check, CopyRecording, IsolatedMember, MIN_TERM, NotReady, Span, other,
 };
 use crate::drill::spec::PairFailure;
+use crate::fault::time::ms;
 use crate::record::outcome::{GapCause, Missed, Note, Outcome, PairMoment, PairOutcome, Stage};
 use crate::record::{CopyReport, EtcdRound, MemberRoles, PairReport, RoundReport};
 
@@ -227,8 +228,4 @@ impl PairRecording {
     fn name(&self, copy: usize) -> String {
         self.copies[copy].name.clone()
     }
-}
-
-fn ms(time: Duration) -> f64 {
-    (time.as_secs_f64() * 1e6).round() / 1e3
 }

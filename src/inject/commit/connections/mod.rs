@@ -70,13 +70,9 @@ fn close_mode(fault: &Fault, replaced: &[ActiveFault]) -> Option<CloseMode> {
         Kind::DeadProcess(OpenConnections::Fin) => None,
         Kind::DeadProcess(OpenConnections::Reset) => Some(How::Reset),
         Kind::Rebooted => Some(How::Forget),
-        Kind::DeadProcess(OpenConnections::Keep)
-        | Kind::DeadHost
-        | Kind::Hush
-        | Kind::HungProcess(_)
-        | Kind::Unreachable(_)
-        | Kind::Lossy(_)
-        | Kind::Slow(_) => return None,
+        Kind::DeadHost | Kind::Hush | Kind::HungProcess(_) | Kind::Unreachable(_) | Kind::Lossy(_) | Kind::Slow(_) => {
+            return None;
+        }
     };
     if fault.connections == Connections::New || fault.proto == Proto::Udp || !fault.direction.from() {
         return None;

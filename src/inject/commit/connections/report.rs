@@ -1,4 +1,4 @@
-//! What closing the open connections has achieved. The field names are part of remote protocol 5.
+//! What closing the open connections has achieved.
 
 use std::fmt;
 
@@ -13,7 +13,6 @@ pub(crate) struct Closed {
     /// The number of closed connections.
     pub(crate) ended: usize,
     /// How many of them belong to health checks or verifying probes.
-    #[serde(default)]
     own_checks: usize,
     challenged: usize,
     silent: usize,

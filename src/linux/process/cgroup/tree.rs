@@ -9,8 +9,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use procfs_core::process::MountInfo;
+
 use crate::id::ProcessId;
-use crate::linux::process::status_field;
+use crate::linux::process::{mounts, status};
 
 /// Where nft looks up the cgroups in its rules.
 const NFT_ROOT: &str = "/sys/fs/cgroup";
@@ -28,12 +30,10 @@ pub struct Cgroup {
 impl Cgroup {
     /// The topmost cgroup that is mounted. `None` without cgroup v2.
     pub fn root() -> Option<Self> {
-        let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
         // A mount that was made in another cgroup namespace has a root like `/..`.
-        let fields = mounts.lines().filter(|line| line.contains(" - cgroup2 ")).map(|line| line.split(' ').skip(3));
-        let mut roots = fields
-            .filter_map(|mut fields| Some(Self { path: fields.next()?.into(), directory: fields.next()?.into() }));
-        roots.find(|root| !root.path.starts_with("/.."))
+        let is_usable = |mount: &MountInfo| mount.fs_type == "cgroup2" && !Path::new(&mount.root).starts_with("/..");
+        let mount = mounts(Path::new("/proc/self")).ok()?.into_iter().find(is_usable)?;
+        Some(Self { path: mount.root.into(), directory: mount.mount_point })
     }
 
     /// The cgroup with this path, if it lies at or below this one.
@@ -139,8 +139,8 @@ fn processes_of(threads: Vec<ProcessId>) -> Vec<ProcessId> {
     for thread in threads {
         if thread == ProcessId::NONE {
             processes.insert(thread);
-        } else if let Some(process) = status_field(thread, "Tgid").and_then(|id| id.parse().ok()) {
-            processes.insert(process);
+        } else if let Some(status) = status(thread) {
+            processes.insert(ProcessId(status.tgid.unsigned_abs()));
         }
     }
     processes.into_iter().collect()

@@ -7,13 +7,13 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::{At, Segment};
-use crate::cli::{playdead, stdout_of, words};
+use crate::cli::{playdead, stdout_of, with_options, words};
 use crate::eventually;
 
 impl Segment {
     /// Runs playdead with this PLACE.
     pub fn run(&self, at: At, line: &str) -> Output {
-        playdead().args(["--netns", &self.name(at)]).args(words(line)).output().unwrap()
+        playdead().args(with_options(&["--netns", &self.name(at)], words(line))).output().unwrap()
     }
 
     /// The same, and it must succeed; gives what it printed.
@@ -50,7 +50,7 @@ impl Segment {
     /// Starts playdead with this PLACE and waits until the fault is active.
     pub fn hold(&self, at: At, line: &str) -> Held {
         let mut command = playdead();
-        command.args(["--netns", &self.name(at)]).args(words(line));
+        command.args(with_options(&["--netns", &self.name(at)], words(line)));
         self.hold_by(at, command)
     }
 

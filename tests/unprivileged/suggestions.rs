@@ -76,7 +76,7 @@ fn similar_spellings_are_suggested_if_they_are_visible_and_allowed() {
         ("gaurd", None),
         ("flap stauts", None),
         ("status --latency 1s", None),
-        ("dead-host db --protect", None),
+        ("dead-host db --bogus", None),
     ] {
         let error = error(arguments, "");
         let suggested = error.split_once("did you mean ").and_then(|(_, rest)| rest.split('?').next());

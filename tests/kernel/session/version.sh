@@ -20,7 +20,7 @@ test_a_host_with_another_version_is_refused_before_anything_changes() {
     says "n2: the remote host runs playdead 9.1.0, but this is $own; install the same version"
     prints_nothing ip netns exec n1 nft list tables
   done
-  ends 3 playdead quorum --strict --nodes nodes.toml
+  ends 4 playdead quorum --nodes nodes.toml
   says 'runs playdead 9.1.0'
 
   n2_differs 's/"protocol":[0-9]*/"protocol":1/'

@@ -59,7 +59,8 @@ const CLIENTS: [(&str, &str); 6] = [
 ];
 const MYSQL: &str = "mysql mysqladmin mysqldump mysqlsh mariadb mariadb-admin mariadb-dump";
 
-static OPTION: LazyLock<Regex> = LazyLock::new(|| compile(r#"(?:[ \t]|(['"]))(-[apw])(GAP)?"#));
+static OPTION: LazyLock<Regex> = LazyLock::new(|| compile(r#"(?:[ \t]|(?<quote>['"]))(?<name>-[apw])"#));
+static LEADING_GAP: LazyLock<Regex> = LazyLock::new(|| compile("^GAP"));
 static PATTERNS: LazyLock<[Regex; CONTEXTS.len()]> = LazyLock::new(|| CONTEXTS.map(compile));
 static SECRET_NAME: LazyLock<Regex> = LazyLock::new(|| compile("SECRET$"));
 
@@ -81,10 +82,9 @@ pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
         while let Some(found) = pattern.captures_at(text, position) {
             let quote = found.name("quote").map_or(&[][..], |quote| quote.as_bytes());
             // `mysql -psecret` is no option of that name.
-            let is_attached =
-                of_clients.binary_search_by_key(&(found.get_match().start() + " -p".len()), |one| one.start);
-            let argument =
-                found.name("argument").filter(|start| is_attached.is_err() && !text[start.end()..].starts_with(b"--"));
+            let after_letter = found.get_match().start() + " -p".len();
+            let is_attached = of_clients.binary_search_by_key(&after_letter, |secret| secret.start).is_ok();
+            let argument = found.name("argument").filter(|at| !is_attached && !text[at.end()..].starts_with(b"--"));
             let secret = match found.name("word").or(argument) {
                 Some(start) => word(text, start.end(), quote),
                 None => found.name("secret").map(|secret| secret.range()).unwrap_or_default(),
@@ -101,12 +101,13 @@ pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
 /// The password in a short option, if its program takes one there. The same letter means something else to others.
 fn client_password(text: &[u8], option: &Captures) -> Option<Range<usize>> {
     let Range { start, end } = option.get_match().range();
-    let has_gap = option.get(3).is_some();
+    let gap = LEADING_GAP.find(&text[end..]);
+    let (has_gap, end) = (gap.is_some(), end + gap.map_or(0, |gap| gap.len()));
     let (programs, name) = last_client(&text[start.saturating_sub(MAX_COMMAND_BYTES)..start])?;
-    if name.as_bytes() != &option[2] || (has_gap && programs == MYSQL) {
+    if name.as_bytes() != &option["name"] || (has_gap && programs == MYSQL) {
         return None;
     }
-    let open_quote = if has_gap { None } else { option.get(1) };
+    let open_quote = if has_gap { None } else { option.name("quote") };
     let secret = word(text, end, open_quote.map_or(b"", |quote| quote.as_bytes()));
 
     // In `docker run --name mongo -p 27017:27017`, the word is no program.

@@ -52,6 +52,7 @@ fn credentials_are_replaced_and_their_context_is_kept() {
             "key: |\n  -----BEGIN PRIVATE KEY-----\n***\n\n-----END PRIVATE KEY-----\n",
         ),
         ("mysql -psecret db", "mysql -p*** db"),
+        ("mysqldump -A -ps3cret && sqlcmd -W -P s3cret", "mysqldump -A -p*** && sqlcmd -W -P ***"),
         ("sshpass -p s3cret ssh -p 22 db", "sshpass -p *** ssh -p 22 db"),
         ("mongosh -u a -p s3cret && sqlcmd -P s3cret", "mongosh -u a -p *** && sqlcmd -P ***"),
         ("db:\n  password: s3cret\n  - token: s3cret # x\n", "db:\n  password: ***\n  - token: *** # x\n"),

@@ -11,29 +11,39 @@ use super::{Host, PeerSpec};
 const AMBIGUOUS_COMMA: &str = "cannot tell whether a comma in the URL's parameters starts another peer; separate \
                                peers with a comma and a space";
 
-/// Endings of the parameters whose value may look like `HOST:PORT`, but is a secret, a tag or a time zone.
-const OPAQUE_PARAMETERS: &str = "password passwd pass pwd passphrase secret token key auth credentials user username \
-                                 signature readpreferencetags authmechanismproperties timezone";
-/// Parameters that select a server even if their value is not `HOST:PORT`.
-const ADDRESS_PARAMETERS: &str = "host hosts hostaddr addr port portnumber servername failoverpartner alt_hosts backup";
+/// Endings of the parameters whose value may look like `HOST:PORT`, but is a secret, a label or a time zone.
+const OPAQUE_PARAMETERS: &str = "password passwd _pass pwd passphrase secret token key auth credentials user username \
+                                 signature readpreferencetags authmechanismproperties timezone application_name \
+                                 applicationname appname client_name clientname";
+/// Parameters that select a server, whatever their value looks like.
+const ADDRESS_PARAMETERS: &str = "host hosts hostaddr addr port portnumber servername failoverpartner alt_hosts backup \
+                                  clientreroutealternateservername";
 
-/// The servers that the parameters name as `HOST:PORT`. Fails if one has no port, or if the path names one.
+/// The servers that the parameters name as `HOST:PORT`. Fails if there may be others.
 pub(super) fn servers(scheme: &str, tail: &str) -> Result<Vec<PeerSpec>, String> {
     let mut servers = Vec::new();
     for (name, value) in form_urlencoded::parse(tail.replace(['?', '#', ';'], "&").as_bytes()) {
         if !value.is_empty() && is_opaque(&name) {
             continue;
         }
-        let endpoints: Vec<_> = words(&value).filter_map(endpoint).collect();
-        let names_server = !endpoints.is_empty()
-            || ADDRESS_PARAMETERS.split(' ').any(|known| known.eq_ignore_ascii_case(name.trim()))
+        let mut parts = name.split(['[', ':']).map(str::trim);
+        let is_known = parts.any(|part| ADDRESS_PARAMETERS.split(' ').any(|known| known.eq_ignore_ascii_case(part)));
+        let names_server = is_known
             || words(&name).any(|word| endpoint(word).is_some())
-            || words(&value).any(is_ip)
+            || words(&value).any(|word| is_ip(word) || endpoint(word).is_some())
             || [scheme, "tcp"].iter().any(|scheme| value.contains(&format!("{scheme}://")));
-        if names_server && endpoints.len() < value.split(',').count() {
-            return Err("the URL names a server in its path, or in a parameter without its port".into());
+        if !names_server {
+            continue;
         }
-        servers.extend(endpoints);
+        for item in value.trim().split([',', ';', '|', ' ']) {
+            let endpoints: Vec<_> = words(item).filter_map(endpoint).collect();
+            // In an unknown parameter, `WORD:DIGITS` may be a password, which must not be shown or resolved.
+            let has_name = endpoints.iter().any(|peer| matches!(peer.host, Host::Name(_)));
+            if endpoints.is_empty() || (has_name && !is_known) {
+                return Err("the URL may name another server in its path or in a parameter".into());
+            }
+            servers.extend(endpoints);
+        }
     }
     Ok(servers)
 }

@@ -128,7 +128,8 @@ fn without_path(entry: &str) -> Result<&str, String> {
 }
 
 fn url_peers(url: &Url) -> Result<Vec<PeerSpec>, String> {
-    let hosts = url.hosts.split(',').map(str::trim);
+    let hosts =
+        url.hosts.split(',').flat_map(|host| host.split("%2C")).flat_map(|host| host.split("%2c")).map(str::trim);
     if url.scheme != "etcd" {
         return hosts.map(|host| url_peer(&url.scheme, host)).collect();
     }

@@ -88,13 +88,30 @@ fn a_server_in_a_parameter_is_a_peer_unless_it_is_a_secret() {
         ("zookeeper://10.9.0.1:2181?backup=10.9.0.2:2181", "10.9.0.1:2181 10.9.0.2:2181"),
         ("clickhouse://a:1/db?alt_hosts=b:2,c:3&x=1", "a:1 b:2 c:3"),
         ("clickhouse://a:1/db?alt_hosts=b:2,c:3", "a:1 b:2 c:3"),
-        ("redis://a?any=b%3A2%2C%5Bfd00::1%5D:3", "a:6379 b:2 [fd00::1]:3"),
-        ("amqp://a?any=amqp://u:1@b:2/v&more=[c:3,d:4]&x=1", "a:5672 b:2 c:3 d:4"),
+        ("redis://a?bypass=10.9.0.2%3A2%2C%5Bfd00::1%5D:3", "a:6379 10.9.0.2:2 [fd00::1]:3"),
+        ("amqp://a?addr=amqp://u:1@b:2/v&hosts[]=[c:3,d:4]&x=1", "a:5672 b:2 c:3 d:4"),
+        ("postgres://a:1%2Cb:2/db?application_name=c:3", "a:1 b:2"),
         ("jdbc:sqlserver://a;failoverPartner=b:2;password=c:3", "a:1433 b:2"),
-        ("u:p@tcp(a)/db?any=b:2", "a:3306 b:2"),
+        ("u:p@tcp(a)/db?backup=b:2", "a:3306 b:2"),
         ("jdbc:mysql://a/db?serverTimezone=GMT-05:30&authToken=b:2&wait=00:00:30", "a:3306"),
         ("http://a:1/?next=b:2", "a:1"),
     ]);
+    for url in [
+        "postgres://db1/app?password=s3cret&port=6432",
+        "jdbc:sqlserver://db1;PortNumber=1444",
+        "zookeeper://a?any=10.9.0.2",
+        "zookeeper://a?backup=b",
+        "zookeeper://a?any=zookeeper://b",
+        "clickhouse://a:1?alt_hosts=b:2%2Cc",
+        "clickhouse://a:1?alt_hosts=b:2+c",
+        "redis://a?host[10.9.0.2:6379]",
+        "jdbc:sqlserver://a;password={x;y=s3cret:1}",
+        "jdbc:db2://a:1/db:clientRerouteAlternateServerName=b",
+        "redis://a/0%2Cb:2",
+        "jdbc:sqlserver://a;password=x&s3cret:1",
+    ] {
+        assert!(parsed(url).expect_err(url).ends_with("or in a parameter; list each server as HOST:PORT"), "{url}");
+    }
 }
 
 #[test]
@@ -178,15 +195,7 @@ fn an_error_gives_the_reason_and_no_password() {
         ("postgres://db1/app?sslmode=require,db2", "starts another peer"),
         ("jdbc:sqlserver://db1;password=x,s3cret", "starts another peer"),
         ("redis://10.0.0.1,10.1.0.0/24", "cannot tell a prefix"),
-        ("postgres://db1/app?password=s3cret&port=6432", "in a parameter"),
-        ("jdbc:sqlserver://db1;PortNumber=1444", "without its port; list each server as HOST:PORT"),
-        ("zookeeper://a?any=10.9.0.2", "in a parameter"),
-        ("zookeeper://a?backup=b", "in a parameter"),
-        ("zookeeper://a?any=zookeeper://b", "in a parameter"),
-        ("clickhouse://a:1?any=b:2%2Cc", "in a parameter"),
-        ("redis://a/0%2Cb:2", "in its path"),
         ("redis://a?password=s3cret,b:2", "starts another peer"),
-        ("jdbc:sqlserver://a;password=x&s3cret:1", "in a parameter"),
         ("app:s3cret,x@db1:5432", "not shown"),
         ("Host=db1;Password=s3cret", "not shown"),
         ("db1:6379,secret=s3cret", "not shown"),

@@ -74,3 +74,11 @@ test_the_scenario_of_8a23b548_runs() { scenario_runs 8a23b548 3; }
 
 # tier: slow
 test_the_scenario_of_a590abc7_runs() { scenario_runs a590abc7 0; }
+
+test_a_step_may_have_its_options_first_and_spell_deadhost() {
+  hosts 2
+  echo 'nodes = { n1.netns = "n1", n2.netns = "n2" }
+    steps = [{ fault = "--node n1 deadhost n2" }, { flap = "--up 1s --name slow --down 1s dead-host n1 --node n2" }]' >scenario.toml
+  ends 0 playdead run scenario.toml --dry-run
+  says 'in n1' '# slow in n2'
+}

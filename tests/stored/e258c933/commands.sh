@@ -78,6 +78,6 @@ record "${drill[@]}" n2 --node n1 --setup true -- true
 playdead session --netns n1 <session.jsonl >&3
 
 # At EOF, a strict session judges the faults that it still holds.
-inject='{"do":"inject","kind":"dead-host","peers":["10.0.0.9"],"name":"idle"}'
-record session --netns n1 --strict <<<"$inject"
-PLAYDEAD_STRICT=1 record session --netns n1 <<<"$inject"
+request='{"do":"inject","kind":"dead-host","peers":["10.0.0.9"],"name":"idle"}'
+record session --netns n1 --strict <<<"$request"
+PLAYDEAD_STRICT=1 record session --netns n1 <<<"$request"

@@ -14,7 +14,7 @@ fn replay(drill: &str, problems: &str) {
     let reports: Vec<_> = recordings.iter().map(|(_, recording)| recording.judge()).collect();
     let mut rounds: Vec<_> = reports.iter().map(|report| report.kind).collect();
     rounds.dedup();
-    assert_eq!(rounds, Vec::from_iter(PairFailure::iter().map(PairFailure::name)), "{drill} lacks a round");
+    assert_eq!(rounds, PairFailure::iter().map(PairFailure::name).collect::<Vec<_>>(), "{drill} lacks a round");
 
     let mut found = Vec::new();
     for report in reports.iter().filter(|report| report.fails_drill()) {

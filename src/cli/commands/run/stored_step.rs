@@ -13,7 +13,9 @@ pub(super) fn convert(mut arguments: Vec<String>) -> Vec<String> {
     let is_kind = |word: &String| verb::ALL.contains(&word.as_str()) || word == "deadhost" || word == "partition";
     let start = usize::from(arguments[0] == "flap");
     let starts_with_option = arguments.get(start).is_some_and(|word| word.starts_with('-'));
-    if starts_with_option && let Some(kind) = arguments.iter().position(is_kind) {
+    // A fault may have the name of a kind.
+    let kind = (1..arguments.len()).find(|index| is_kind(&arguments[*index]) && arguments[index - 1] != "--name");
+    if starts_with_option && let Some(kind) = kind {
         arguments[start..=kind].rotate_right(1);
     }
 

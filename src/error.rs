@@ -1,6 +1,5 @@
 //! Error classes, which determine the exit code. Context is added with anyhow.
 
-use std::fmt;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 
@@ -15,7 +14,8 @@ pub struct Usage(pub String);
 /// Privileges or kernel support are missing: exit code 4. The text says which, and how to fix it.
 ///
 /// The advice to use sudo is kept apart from the problem, because the entry point knows better how to get privileges.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Display, Serialize, Deserialize)]
+#[display("{}", clauses.iter().map(|clause| clause.text.as_str()).collect::<Vec<_>>().join("; "))]
 pub struct Missing {
     /// Displayed with semicolons between them. [`all_of`] combines several problems, each with its remedy.
     clauses: Vec<Clause>,
@@ -104,22 +104,15 @@ impl NotRunning {
     }
 }
 
-impl fmt::Display for Missing {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let texts: Vec<_> = self.clauses.iter().map(|clause| clause.text.as_str()).collect();
-        f.write_str(&texts.join("; "))
-    }
-}
-
 impl std::error::Error for Usage {}
 impl std::error::Error for Missing {}
 impl std::error::Error for NotRunning {}
+impl std::error::Error for LeaseLapsed {}
+impl std::error::Error for NameTaken {}
 
 /// The fault was inactive for a while, although its holder is still running.
 #[derive(Debug, Display)]
 pub(crate) struct LeaseLapsed(pub(crate) String);
-
-impl std::error::Error for LeaseLapsed {}
 
 /// Whether the error, or one that caused it, is of this type.
 pub fn is_of<E: std::error::Error + 'static>(error: &Error) -> bool {
@@ -179,8 +172,6 @@ pub fn last_line(output: &str) -> &str {
 #[derive(Debug, Display)]
 #[display("another fault has taken the name {_0}; try again or use --name")]
 pub(crate) struct NameTaken(pub(crate) String);
-
-impl std::error::Error for NameTaken {}
 
 /// An error that can be stored, or sent to another process.
 #[derive(Debug, Clone, Serialize, Deserialize)]

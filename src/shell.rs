@@ -26,6 +26,7 @@ pub(crate) fn quote_script(word: &OsStr) -> String {
 pub(crate) fn for_sh(text: &str) -> String {
     // shlex would quote lists and options with values, and break up a script so that its author cannot recognize it.
     let is_bare = |c: char| c.is_ascii_alphanumeric() || "-_./:,@%+=".contains(c);
+    // An empty word needs quotes, and zsh expands a leading `=`.
     if text.starts_with(|c| c != '=') && text.chars().all(is_bare) {
         return text.into();
     }

@@ -73,6 +73,7 @@ fn explain_exit(node: &Node, status: ExitStatus, stderr: &str) -> Error {
     let message = if message.is_empty() { "no error message" } else { message };
     match status.code() {
         Some(127) => Missing::new(format!("{via}playdead not found on the remote host; install it there")).into(),
+        // The session has rejected its options, or lacks privileges.
         Some(2 | 4) => Missing::new(format!("{via}{message}")).into(),
         Some(0) => anyhow!("{via}connection lost"),
         _ => anyhow!("{via}{message} ({status})"),

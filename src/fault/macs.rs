@@ -18,11 +18,6 @@ pub struct MacAddresses {
 }
 
 impl MacAddresses {
-    /// Whether the fault knows only IP addresses.
-    pub fn is_empty(&self) -> bool {
-        self.blocked.is_empty() && self.connected.is_empty()
-    }
-
     /// Whether a neighbour with this link-layer address is on this side of the partition.
     pub fn is_connected(&self, address: &[u8]) -> bool {
         self.connected.iter().any(|mac| mac == address)

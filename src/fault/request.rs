@@ -49,7 +49,6 @@ pub struct FaultRequest {
     /// Limits the fault to one program.
     pub scope: Option<ProgramScope>,
     /// Defaults to a name derived from the kind and the peers.
-    #[serde(default)]
     pub name: Option<Name>,
     /// When the fault ends.
     #[serde(rename = "for", default = "held")]

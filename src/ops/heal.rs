@@ -29,7 +29,6 @@ pub(crate) struct HealReport {
     /// Active faults outside the scope.
     elsewhere: Vec<FaultLocation>,
     unknown: Vec<UnknownName>,
-    #[serde(default)]
     pub(crate) notes: Vec<String>,
     /// Whether something that the user named may still be broken.
     pub(crate) is_incomplete: bool,
@@ -40,7 +39,7 @@ pub(crate) struct HealReport {
     #[serde(skip_serializing_if = "EvidenceReport::is_empty")]
     evidence: EvidenceReport,
     /// Healing continues after an error.
-    #[serde(default, with = "crate::error::as_reports")]
+    #[serde(with = "crate::error::as_reports")]
     pub(crate) errors: Vec<Error>,
     /// Set if a single namespace was healed. Dropping it waits until the kernel has freed the deleted rules.
     #[serde(skip)]

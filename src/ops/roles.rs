@@ -71,7 +71,8 @@ pub(super) fn side_roles(cluster: &Cluster, sides: &Sides) -> Vec<Role> {
 
 /// The nodes that have these roles now.
 pub(crate) fn holders(cluster: &Cluster, roles: &[Role], seed: u64) -> Result<Aliases> {
-    Role::resolve(roles, cluster, seed, Role::ELECTION_TIMEOUT, || {
-        check_health(Evidence::Active, cluster, &[], HEALTH_TIMEOUT)
-    })?
+    let check = || check_health(Evidence::Active, cluster, &[], HEALTH_TIMEOUT);
+    let found = Role::resolve(roles, cluster, seed, Role::ELECTION_TIMEOUT, check)?;
+    // The role may be held by a host that playdead cannot ask, such as one with another version.
+    found.or_else(|error| cluster.validate(|node| node.is_member() && node.via().is_some()).and(Err(error)))
 }

@@ -102,7 +102,7 @@ fn a_controller_that_is_cut_off_says_so_and_the_lease_heals() {
 #[test]
 fn whoever_cannot_take_part_is_named_and_nothing_changes_anywhere() {
     let hosts = Hosts::up();
-    hosts.old("c");
+    hosts.pretend("c", &format!("{} \"$@\" | sed -u 's/\"version\":\"[^\"]*/\"version\":\"9.1.0/'\n", program()));
     let more = "[nodes.gone]\nvia = \"ssh -F CONFIG gone\"\naddresses = [\"10.97.0.8\"]\n\
                 [nodes.plain]\nvia = \"ssh -F CONFIG plain@b\"\naddresses = [\"10.97.0.7\"]\n";
     let nodes = hosts.nodes(more);
@@ -117,7 +117,7 @@ fn whoever_cannot_take_part_is_named_and_nothing_changes_anywhere() {
     let output = hosts.run("x", &line("a b,c,gone,plain"));
     let said = stderr_of(&output);
     assert_eq!((output.status.code(), said.lines().count()), (Some(4), 4), "{said}");
-    assert!(said.contains("root@c: remote playdead does not support `session`"), "{said}");
+    assert!(said.contains("c: the remote host runs playdead 9.1.0"), "{said}");
     assert!(said.contains("plain: writing nftables rules needs root or CAP_NET_ADMIN"), "{said}");
     assert!(said.contains("plain ALL=(root) NOPASSWD: "), "{said}");
     assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""]);

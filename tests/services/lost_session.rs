@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use testkit::cli::program;
+use testkit::cli::{line_with, program};
 
 use crate::rig::hosts::{Hosts, stderr_of};
 
@@ -27,7 +27,7 @@ fn failed_injection(hosts: &Hosts, fault: &str, first_login: &str, later_logins:
          if rm {marker} 2>/dev/null; then {first_login}; else {later_logins}; fi\n"
     );
     hosts.pretend("b", &script);
-    let output = hosts.run("x", &format!("{fault} --nodes {}", hosts.nodes("")));
+    let output = hosts.run("x", &line_with(&format!("--nodes {}", hosts.nodes("")), fault));
     let stderr = stderr_of(&output);
     assert_eq!(output.status.code(), Some(1), "{first_login}: {stderr}");
     assert!(stderr.contains("b: "), "{first_login}: {stderr}");

@@ -11,7 +11,8 @@ use crate::binary::powerless_playdead;
 /// The modules whose types can cross a session.
 const MODULES: [&str; 9] = ["cluster", "error.rs", "fault", "id.rs", "inject", "linux", "ops", "probe", "session"];
 
-/// Appends each item that derives `Serialize`, or implements it or `Deserialize`, without comments and whitespace.
+/// Appends each item that can define a wire format, without comments and whitespace. The types of a fault also cross a
+/// session as the text that they display and parse.
 fn add_wire_types(path: &Path, text: &mut String) {
     if path.is_dir() {
         let mut children: Vec<_> = path.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -23,14 +24,20 @@ fn add_wire_types(path: &Path, text: &mut String) {
     }
 
     let source = std::fs::read_to_string(path).unwrap();
-    let mut is_in_item = false;
+    let is_of_fault = path.components().any(|part| part.as_os_str() == "fault");
+    let markers: &[&str] = if is_of_fault { &["erialize", "FromStr", "Display", "strum"] } else { &["erialize"] };
+    let mut item = String::new();
     for line in source.lines().filter(|line| !line.trim_start().starts_with("//")) {
-        let derives = line.starts_with("#[derive(") && line.contains("Serialize");
-        is_in_item |= derives || (line.starts_with("impl") && line.contains("erialize"));
-        if is_in_item {
-            text.extend(line.split_whitespace());
-            is_in_item = line.starts_with(' ') || !line.ends_with(['}', ';']);
+        item.extend(line.split_whitespace());
+        if line.starts_with(' ') || !line.ends_with(['}', ';']) {
+            continue;
         }
+        let is_definition = item.starts_with("#[derive(") || item.starts_with("impl");
+        let head = item.split('{').next().unwrap();
+        if is_definition && markers.iter().any(|marker| head.contains(marker)) {
+            text.push_str(&item);
+        }
+        item.clear();
     }
 }
 
@@ -40,7 +47,15 @@ fn the_protocol_number_is_the_digest_of_the_wire_types() {
     for module in MODULES {
         add_wire_types(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(module), &mut text);
     }
-    for name in ["enumRequest{", "enumCall{", "structFaultRequest{", "structFaultEvidence{", "structAnswer{"] {
+    for name in [
+        "enumRequest{",
+        "enumCall{",
+        "structFaultRequest{",
+        "structFaultEvidence{",
+        "structAnswer{",
+        "enumProto{",
+        "FromStrforLoss{",
+    ] {
         assert!(text.contains(name), "{name} was not found");
     }
     let fnv = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);

@@ -90,9 +90,10 @@ impl Mistake<'_> {
             let similar =
                 self.similar(ContextKind::SuggestedArg).find(|similar| options.iter().any(|own| own == similar));
             let is_early = ["playdead", "flap"].contains(&name) && self.arguments.iter().any(is_subcommand);
-            return similar
-                .map(did_you_mean)
-                .or(is_early.then(|| "put the subcommand or kind before its options".into()));
+            if similar.is_none() && is_early {
+                return Some("put the subcommand or kind before its options".into());
+            }
+            return similar.map(did_you_mean);
         }
         let fits = |row: &&Synonym| {
             injects && (is_fault(row.subcommand()) || (name == "playdead" && !self.is_step && !self.has("--flap")))

@@ -247,9 +247,7 @@ pub(crate) fn in_file(path: &Path, directory: &Path, mut nodes: Vec<Node>) -> Ve
         match &mut node.location {
             // Its log is relative to the lab's log directory.
             Some(NodeLocation::Lab(_)) => {}
-            Some(NodeLocation::Via(via)) => {
-                via.relative_to(directory);
-            }
+            Some(NodeLocation::Via(via)) => via.relative_to(directory),
             _ => node.log = node.log.take().map(|log| directory.join(log)),
         }
     }

@@ -170,9 +170,7 @@ impl Part {
 }
 
 fn check_kernel() -> Result<()> {
-    if Cgroup::root().is_none() {
-        return Err(Missing::new(format!("cgroup v2 is not mounted; {}", cgroup::NOT_MOUNTED_REMEDY)).into());
-    }
+    cgroup::require_root()?;
     ensure!(
         kernel::offers(&Snapshot::of(&NetNs::current()?), Feature::Cgroup),
         Missing::new("matching a cgroup needs Linux 5.13")

@@ -14,7 +14,7 @@ use super::fault_plan::{FaultPlan, FaultPlans, stamp};
 use crate::error::Usage;
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{
-    Fault, Gateway, Overrides, ProgramScope, ResolvedPeer, SocketOwner, in_place, is_single, without_zone,
+    Fault, Gateway, Kind, Overrides, ProgramScope, ResolvedPeer, SocketOwner, in_place, is_single, without_zone,
 };
 use crate::id::ProcessId;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
@@ -39,9 +39,10 @@ pub(crate) struct Approved {
 }
 
 impl Approved {
-    /// Whether the rules may miss the connections that the peers' local processes open.
+    /// Whether the rules may miss the connections that the peers' local processes open. `slow` never covers those.
     pub(crate) fn guesses_process_sockets(&self) -> bool {
-        let mut with_processes = self.plans().filter(|plan| !plan.peer_pids.is_empty());
+        let mut with_processes =
+            self.plans().filter(|plan| !plan.peer_pids.is_empty() && !matches!(plan.fault.kind, Kind::Slow(_)));
         with_processes.any(|plan| matches!(plan.facts.processes, None | Some(SocketOwner::SharedUsers(..))))
     }
 

@@ -42,9 +42,7 @@ pub(crate) struct Program {
 impl Program {
     /// Finds the program without changing anything. Its cgroup may not exist yet.
     pub(in crate::inject) fn find(scope: &ProgramScope) -> Result<Self> {
-        let root = Cgroup::root().ok_or_else(|| {
-            Missing::new(format!("--scope needs cgroup v2, which is not mounted; {}", cgroup::NOT_MOUNTED_REMEDY))
-        })?;
+        let root = cgroup::require_root()?;
         let resolved = |id| ResolvedScope { program: scope.clone(), id };
         let (scope, cgroups) = match scope {
             ProgramScope::Command(pid) | ProgramScope::Pid(pid) => {

@@ -6,6 +6,7 @@ use crate::cluster::resolve_peer;
 use crate::error::Usage;
 use crate::fault::{Fault, Lifetime, Overrides, PeerSpec};
 use crate::inject::{Approved, NetnsTarget, PlanOptions, Sockets, block_inbound, plan_fault, plan_share};
+use crate::linux::process::cgroup;
 use crate::session::protocol::{Part, PartRules, Share};
 
 const SHARED_CGROUP: &str = "the node shares its address and its cgroup with other programs, so it cannot fail alone; \
@@ -26,6 +27,7 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
             let options = PlanOptions { allows_no_hits, ..PlanOptions::default() };
             let approved = plan_fault(&[target], &resolved, options, sockets, &resolve)?;
             if resolved.names_processes && approved.guesses_process_sockets() {
+                cgroup::require_root()?;
                 bail!(Usage(SHARED_CGROUP.into()));
             }
             Ok(approved.for_controller())

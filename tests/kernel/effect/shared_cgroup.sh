@@ -91,6 +91,13 @@ test_remote_nodes_that_share_an_address_fail_separately() {
   ends 2 playdead dead-host a --nodes untrusted.toml --for 1m
   says 'it cannot fail alone'
   prints_nothing nft list tables
+
+  # The remedy that the message names.
+  group=$(findmnt -nt cgroup2 -o TARGET | sed -n 1p)/playdead-test-$RANDOM$RANDOM
+  echo "$group" >>"$ISOLATE_CGROUPS"
+  mkdir "$group"
+  echo "${pids[a]}" >"$group/cgroup.procs"
+  ends 0 playdead dead-host a --nodes untrusted.toml --for 1m
 }
 
 # tier: slow

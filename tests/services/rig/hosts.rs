@@ -149,12 +149,6 @@ impl Hosts {
         spawn_server(&mut command)
     }
 
-    /// Puts a playdead of old onto a host: it knows no sessions.
-    pub(crate) fn old(&self, host: &str) {
-        let text = "echo \"playdead: unrecognized subcommand 'session'\" >&2\nexit 2\n";
-        self.pretend(host, text);
-    }
-
     /// Puts a script in the place of a host's playdead.
     pub(crate) fn pretend(&self, host: &str, script: &str) {
         let path = self.directory.join(host).join("playdead");

@@ -14,9 +14,12 @@ use crate::id::ProcessId;
 use crate::linux::process;
 use crate::linux::process::table::ProcessTable;
 
-/// What to do if [`Cgroup::root`] finds no hierarchy. `ip netns exec` mounts a new `/sys`, without the mounts below it.
-pub(crate) const NOT_MOUNTED_REMEDY: &str =
-    "if `ip netns exec NAME` hides it, use `--netns NAME --inside` instead, otherwise mount it at /sys/fs/cgroup";
+/// Like [`Cgroup::root`], but fails without one. `ip netns exec` mounts a new `/sys`, without the mounts below it.
+pub(crate) fn require_root() -> Result<Cgroup> {
+    let problem = "this needs cgroup v2, which is not mounted; if `ip netns exec NAME` hides it, use \
+                   `--netns NAME --inside` instead, otherwise mount it at /sys/fs/cgroup";
+    Ok(Cgroup::root().ok_or_else(|| Missing::new(problem))?)
+}
 
 /// The cgroup of some processes.
 #[derive(Debug, Clone)]

@@ -9,7 +9,7 @@ use super::element::Element;
 use super::key::{Key, Kind, concat, quoted};
 use super::sets::common_bits;
 use super::value::{
-    Chain, Dynamic, Entry, Family, Hook, Order, Per, Rate, Reject, Rule, Ruleset, Set, Stmt, Table, Update, Verdict,
+    Chain, Dynamic, Entry, Family, Hook, Order, Per, Rate, Reject, Ruleset, Set, Stmt, Table, Update, Verdict,
 };
 use crate::fault::joined;
 
@@ -162,12 +162,6 @@ impl Hook {
             Self::Ingress(priority, devices) => ("filter", "ingress", *priority, devices),
             Self::Egress(priority, devices) => ("filter", "egress", *priority, devices),
         }
-    }
-}
-
-impl Display for Rule {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(&joined(&self.0, " "))
     }
 }
 

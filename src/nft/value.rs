@@ -144,7 +144,8 @@ pub enum Hook {
 }
 
 /// A rule: its statements, in order.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{}", crate::fault::joined(_0, " "))]
 pub struct Rule(pub Vec<Stmt>);
 
 /// How two numbers compare.

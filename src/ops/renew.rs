@@ -17,6 +17,7 @@ pub(crate) struct RenewReport {
     pub(crate) left_ms: u64,
     /// Where the fault was renewed.
     pub(crate) places: Vec<String>,
+    #[serde(default)]
     pub(crate) notes: Vec<String>,
     #[serde(default, with = "crate::error::as_reports")]
     pub(crate) errors: Vec<Error>,

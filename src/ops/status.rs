@@ -81,6 +81,7 @@ impl FaultStatus {
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct StatusReport {
     pub(crate) faults: Vec<FaultStatus>,
+    #[serde(default)]
     pub(crate) notes: Vec<String>,
     /// A namespace that cannot be read does not hide the others.
     #[serde(default, with = "crate::error::as_reports")]

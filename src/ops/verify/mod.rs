@@ -52,6 +52,7 @@ pub(crate) fn readable_reason(reason: &str) -> &str {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct VerifyReport {
     pub(crate) faults: Vec<FaultVerdict>,
+    #[serde(default)]
     pub(crate) notes: Vec<String>,
     /// Remote nodes that could not be verified.
     #[serde(default, with = "crate::error::as_reports")]

@@ -6,9 +6,9 @@
 //! has none.
 //!
 //! The session row for `dead-process` uses a local server that shares its cgroup. Each cycle scans `/proc` for the
-//! server's processes and moves them to their own cgroup and back. The kernel can
-//! make a move wait for an RCU grace period. On a two-core VM, a program that only writes to `cgroup.procs` needs about
-//! 16 ms in total for a move and its return, if they are at least 20 ms apart.
+//! server's processes and moves them to their own cgroup and back. The kernel can make a move wait for an RCU grace
+//! period. On a two-core VM, a program that only writes to `cgroup.procs` needs about 16 ms in total for a move and its
+//! return, if they are at least 20 ms apart.
 //!
 //! The CPU time row injects all faults and then heals them one by one. The cost grows faster than the number of faults,
 //! because the kernel searches its tables sequentially and the session periodically checks each active fault for leaks.

@@ -10,7 +10,6 @@ use std::time::Duration;
 use derive_more::Display;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-
 use serde_with::{DeserializeFromStr, SerializeDisplay};
 
 use super::kind::{Connections, Direction, Kind, Loss, LossScope, Proto};

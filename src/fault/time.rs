@@ -50,7 +50,7 @@ fn may_separate_thousands(text: &str) -> bool {
     !is_iso_or_clock && numbers.any(is_grouped)
 }
 
-/// The duration in milliseconds, as JSON has it.
+/// The duration in milliseconds, rounded to whole microseconds, as JSON has it.
 pub(crate) fn ms(duration: Duration) -> f64 {
     (duration.as_secs_f64() * 1e6).round() / 1e3
 }

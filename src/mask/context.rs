@@ -101,19 +101,20 @@ pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
 /// The password in a short option, if its program takes one there. The same letter means something else to others.
 fn client_password(text: &[u8], option: &Captures) -> Option<Range<usize>> {
     let Range { start, end } = option.get_match().range();
-    let gap = LEADING_GAP.find(&text[end..]);
-    let (has_gap, end) = (gap.is_some(), end + gap.map_or(0, |gap| gap.len()));
+    let gap_length = LEADING_GAP.find(&text[end..]).map_or(0, |gap| gap.len());
+    let has_gap = gap_length > 0;
+    let value_start = end + gap_length;
     let (programs, name) = last_client(&text[start.saturating_sub(MAX_COMMAND_BYTES)..start])?;
     if name.as_bytes() != &option["name"] || (has_gap && programs == MYSQL) {
         return None;
     }
     let open_quote = if has_gap { None } else { option.name("quote") };
-    let secret = word(text, end, open_quote.map_or(b"", |quote| quote.as_bytes()));
+    let secret = word(text, value_start, open_quote.map_or(b"", |quote| quote.as_bytes()));
 
     // In `docker run --name mongo -p 27017:27017`, the word is no program.
     let word = &text[secret.clone()];
     let is_ports = word.contains(&b':') && word.iter().all(|byte| byte.is_ascii_digit() || b":.".contains(byte));
-    let is_option = has_gap && text[end..].starts_with(b"--");
+    let is_option = has_gap && text[value_start..].starts_with(b"--");
     (!is_ports && !is_option).then_some(secret)
 }
 

@@ -15,6 +15,7 @@ use crate::cli::{child, out, privileges};
 use crate::cluster::suggest_nodes;
 use crate::error::{Usage, shell_code};
 use crate::fault::Host;
+use crate::fault::time::ms;
 use crate::inject::NetnsSelector;
 use crate::ops::{self, Credentials, ProbeCall, SearchSelector, TargetSelector};
 use crate::probe::{Ran, may_ping};
@@ -75,7 +76,7 @@ fn run_command(argv: &[OsString]) -> Ran {
         Err(error) => child::not_started(&argv[0], &error),
     };
     let argv = argv.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
-    Ran { argv, ended_ms: (started.elapsed().as_secs_f64() * 1e6).round() / 1e3, exit_code }
+    Ran { argv, ended_ms: ms(started.elapsed()), exit_code }
 }
 
 #[cfg(test)]

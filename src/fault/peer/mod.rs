@@ -16,7 +16,6 @@ use std::str::FromStr;
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-
 use serde_with::{DeserializeFromStr, SerializeDisplay};
 
 use crate::fault::text::list::joined;

@@ -8,7 +8,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-
 use procfs_core::process::MountInfo;
 
 use crate::id::ProcessId;

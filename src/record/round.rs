@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::outcome::{CheckKind, Note, Outcome};
-use crate::fault::time::ms;
 use crate::id::ProcessId;
 
 /// Times are in milliseconds. Those about a fault are `None` in the round without one.
@@ -218,7 +217,7 @@ impl RoundReport {
         let wording = outcome.wording(&etcd.roles.members.join(", "));
         etcd.summary = wording.summary;
         match outcome {
-            Outcome::FailedOver(after) => etcd.failover_ms = Some(ms(after)),
+            Outcome::FailedOver(after) => etcd.failover_ms = Some((after.as_secs_f64() * 1e6).round() / 1e3),
             Outcome::CheckFailed { check, .. } => etcd.failed_check = Some(check),
             Outcome::LateDamage { round, .. } => etcd.caused_by = Some(round),
             Outcome::Unavailable(_) => etcd.unavailable = true,

@@ -16,7 +16,6 @@ use super::plain::{json, plain};
 use super::story::{DrillReport, Story};
 use super::timed_output::{OutputSample, timed_lines};
 use super::{junit, summary, timeline};
-use crate::fault::time::ms;
 use crate::linux::thread::lock;
 use crate::mask::Masked;
 
@@ -295,6 +294,8 @@ fn is_text(content: &[u8]) -> bool {
     !content.iter().skip_while(|byte| **byte == 0).take(TEXT_SAMPLE_BYTES).any(|byte| *byte == 0)
 }
 
+/// Rounded to whole microseconds.
 fn ms_since(zero: Option<Instant>, then: Instant) -> f64 {
-    ms(zero.map_or(Duration::ZERO, |zero| then.saturating_duration_since(zero)))
+    let since = zero.map_or(Duration::ZERO, |zero| then.saturating_duration_since(zero));
+    (since.as_secs_f64() * 1e6).round() / 1e3
 }

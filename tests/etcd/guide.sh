@@ -81,6 +81,9 @@ without_chosen_members() {
 # When the lock scenario ends, worker A may have time to complain that it is being stopped.
 without_cleanup_output() { sed -E '/^ TIME Error: exit status 1$/,$ { //!d }'; }
 
+# The monitor polls, so an outage may begin during one of its requests. Only then does the peer send anything.
+without_request_in_flight() { sed -E 's/, [12] open connections? closed;/;/; s/ and SOME from it$/ and 0 from it/'; }
+
 # with_roles shown|printed: names each member by its side of the partition. The isolated one reports itself as the
 # leader until it steps down.
 with_roles() {
@@ -97,6 +100,7 @@ normalize() {
     sudo*' playdead partition '*) with_roles "$2" <<<"$text" ;;
     # The guide runs this during the partition. The order of the rows follows the names, not the roles.
     sudo*' playdead quorum') with_roles "$2" <<<"$text" | sort ;;
+    sudo*' playdead flap '*) without_request_in_flight <<<"$text" ;;
     *) echo "$text" ;;
   esac
 }

@@ -218,7 +218,7 @@ fn a_cluster_of_containers_is_cut_by_name(engine: &str) {
     let client = "--inside -- etcdctl --endpoints etcd2:2379,etcd3:2379 --command-timeout 60s";
     // A put may finish before etcdctl has dialled etcd2.
     machine.playdead(&format!("dead-host --container agent etcd2 --require-hits {client} lock held sleep 1"));
-    let said = machine.playdead(&format!("dead-host --container agent etcd2 {client} put k v"));
+    let said = machine.playdead(&format!("dead-host --container agent etcd2 --no-require-hits {client} put k v"));
     assert!(said.contains("OK"), "{said}");
 
     let node = |name| format!("nodes.{name} = {{ container = \"{name}\", check = \"etcd\" }}\n");

@@ -1,5 +1,5 @@
 name: Set up the runner
-description: Selects CI's Rust toolchain and allows the user namespaces that the tests need.
+description: Selects CI's Rust toolchain and Node.js, and allows the user namespaces that the tests need.
 runs:
   using: composite
   steps:
@@ -9,6 +9,9 @@ runs:
         version=$(<.github/rust-version)
         rustup toolchain install "$version" --no-self-update --profile minimal --component clippy,rustfmt
         echo "RUSTUP_TOOLCHAIN=$version" >>"$GITHUB_ENV"
+    - uses: actions/setup-node@v6
+      with:
+        node-version: 26
     - name: Allow unprivileged user namespaces
       shell: bash
       # --ignore is for self-hosted runners, because only Ubuntu's kernels have this key.

@@ -13,9 +13,7 @@ correct="failed with GRPCDeadlineExceededError"
 program=etcd
 etcd3_version=1.1.2
 client="Node's etcd3 $etcd3_version"
-needs=(run deb:nodejs deb:ca-certificates)
-# NodeSource's nodejs includes npm, and conflicts with Debian's npm.
-command -v npm >/dev/null || needs+=(deb:npm)
+needs=(run node)
 install_libraries() {
   npm install --prefix "$1" --loglevel=error --ignore-scripts --no-audit --no-fund --no-package-lock \
     "etcd3@$etcd3_version" @grpc/grpc-js@1.14.7 @grpc/proto-loader@0.7.15 cockatiel@3.2.1

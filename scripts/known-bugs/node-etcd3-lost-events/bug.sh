@@ -15,9 +15,7 @@ etcd3_version=1.1.2
 client="Node's etcd3 $etcd3_version"
 control_client=etcdctl
 attempts=10
-needs=(run deb:curl deb:nodejs deb:ca-certificates)
-# NodeSource's nodejs includes npm, and conflicts with Debian's npm.
-command -v npm >/dev/null || needs+=(deb:npm)
+needs=(run deb:curl node)
 # cockatiel decides when the watcher reconnects.
 install_libraries() {
   npm install --prefix "$1" --loglevel=error --ignore-scripts --no-audit --no-fund --no-package-lock \

@@ -21,9 +21,7 @@ use nix::errno::Errno;
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, send, socket,
 };
-use rtnetlink::packet_core::{
-    NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkDeserializable, NetlinkMessage, NetlinkPayload, NetlinkSerializable,
-};
+use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST};
 
 use super::netns::NetNs;
 use crate::linux::thread::lock;
@@ -142,25 +140,12 @@ pub(super) fn status(message: &[u8]) -> Option<nix::Result<()>> {
     Some(if errno > 0 { Err(Errno::from_raw(errno)) } else { Ok(()) })
 }
 
-/// Serializes a request.
-pub(super) fn encode<T>(message: T, flags: u16) -> Vec<u8>
-where
-    T: NetlinkSerializable + Into<NetlinkPayload<T>>,
-{
-    let mut request = NetlinkMessage::from(message);
+/// Puts the header of a request before its body.
+pub(super) fn request_message(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
     // An acknowledgement would follow the end of a dump, and be mistaken for the next reply.
     let ack = if flags & NLM_F_DUMP == NLM_F_DUMP { 0 } else { NLM_F_ACK };
-    request.header.flags = NLM_F_REQUEST | ack | flags;
-    request.finalize();
-    let mut bytes = vec![0; request.buffer_len()];
-    request.serialize(&mut bytes);
-    bytes
-}
-
-/// Parses one message of a reply. Returns `None` if it is invalid.
-pub(super) fn decode<T: NetlinkDeserializable>(message: &[u8]) -> Option<T> {
-    match NetlinkMessage::deserialize(message).ok()?.payload {
-        NetlinkPayload::InnerMessage(value) => Some(value),
-        _ => None,
-    }
+    let flags = NLM_F_REQUEST | ack | flags;
+    let length = u32::try_from(HEADER + body.len()).expect("messages are shorter than 4 GiB");
+    let sequence_and_port = [0; 8];
+    [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &flags.to_ne_bytes(), &sequence_and_port, body].concat()
 }

@@ -11,16 +11,19 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use anyhow::{Context, Result};
 use ipnet::IpNet;
+use nix::errno::Errno;
 use nix::sys::socket::SockProtocol;
-use rtnetlink::packet_core::NLM_F_DUMP;
+use rtnetlink::packet_core::{Emitable, NLM_F_DUMP, NetlinkMessage, NetlinkPayload};
 use rtnetlink::packet_route::address::AddressMessage;
 use rtnetlink::packet_route::link::LinkMessage;
 use rtnetlink::packet_route::neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourMessage};
-use rtnetlink::packet_route::nsid::{NsidAttribute, NsidMessage};
-use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteType};
+use rtnetlink::packet_route::nsid::{NsIdAttribute, NsIdMessage};
+use rtnetlink::packet_route::route::{
+    RouteAddress, RouteAttribute, RouteMessage, RouteNextHop, RouteNextHopAttribute, RouteType,
+};
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 
-use super::{Message, NetlinkSocket, decode, encode};
+use super::{Message, NetlinkSocket, request_message};
 use crate::linux::netns::NetNs;
 use crate::nft::encode::netlink::{HEADER, attributes, messages, u16_at, u32_at};
 
@@ -135,16 +138,26 @@ pub struct NextHop {
     pub ip: IpAddr,
 }
 
-fn next_hop(device: u32, attributes: &[RouteAttribute]) -> Option<NextHop> {
-    Some(NextHop { device, ip: gateway(attributes)? })
+fn next_hop(hop: &RouteNextHop) -> Option<NextHop> {
+    hop.attributes.iter().find_map(|attribute| match attribute {
+        RouteNextHopAttribute::Gateway(address) => Some(NextHop { device: hop.interface_index, ip: ip_of(address)? }),
+        _ => None,
+    })
 }
 
 fn gateway(attributes: &[RouteAttribute]) -> Option<IpAddr> {
     attributes.iter().find_map(|attribute| match attribute {
-        RouteAttribute::Gateway(RouteAddress::Inet(ip)) => Some((*ip).into()),
-        RouteAttribute::Gateway(RouteAddress::Inet6(ip)) => Some((*ip).into()),
+        RouteAttribute::Gateway(address) => ip_of(address),
         _ => None,
     })
+}
+
+fn ip_of(address: &RouteAddress) -> Option<IpAddr> {
+    match address {
+        RouteAddress::Inet(ip) => Some((*ip).into()),
+        RouteAddress::Inet6(ip) => Some((*ip).into()),
+        _ => None,
+    }
 }
 
 /// The interfaces and addresses in a datagram.
@@ -162,40 +175,40 @@ impl RouteSocket {
         NetlinkSocket::open(ns, SockProtocol::NetlinkRoute).map(Self)
     }
 
-    fn request(&self, message: RouteNetlinkMessage, flags: u16) -> nix::Result<Vec<Message>> {
-        self.0.request(&encode(message, flags))
+    fn request(&self, message: &RouteNetlinkMessage, flags: u16) -> nix::Result<Vec<Message>> {
+        self.0.request(&encode(message, flags)?)
     }
 
     pub(in crate::linux) fn interfaces(&self) -> Result<Vec<Interface>> {
         let request = RouteNetlinkMessage::GetLink(LinkMessage::default());
-        let answer = self.request(request, NLM_F_DUMP).context("cannot list the interfaces")?;
+        let answer = self.request(&request, NLM_F_DUMP).context("cannot list the interfaces")?;
         Ok(answer.iter().filter_map(|message| interface(message)).collect())
     }
 
     pub(in crate::linux) fn addresses(&self) -> Result<Vec<Address>> {
         let request = RouteNetlinkMessage::GetAddress(AddressMessage::default());
-        let answer = self.request(request, NLM_F_DUMP).context("cannot list the addresses")?;
+        let answer = self.request(&request, NLM_F_DUMP).context("cannot list the addresses")?;
         Ok(answer.iter().filter_map(|message| address(message)).collect())
     }
 
     pub(in crate::linux) fn neighbours(&self) -> Result<Vec<Neighbour>> {
         let request = RouteNetlinkMessage::GetNeighbour(NeighbourMessage::default());
-        let answer = self.request(request, NLM_F_DUMP).context("cannot list the neighbours")?;
+        let answer = self.request(&request, NLM_F_DUMP).context("cannot list the neighbours")?;
         Ok(answer.iter().filter_map(|message| neighbour(message)).collect())
     }
 
     pub(in crate::linux) fn next_hops(&self) -> Result<Vec<NextHop>> {
         let request = RouteNetlinkMessage::GetRoute(RouteMessage::default());
-        let answer = self.request(request, NLM_F_DUMP).context("cannot list the routes")?;
+        let answer = self.request(&request, NLM_F_DUMP).context("cannot list the routes")?;
         let mut found = BTreeSet::new();
         for message in &answer {
             let Some(RouteNetlinkMessage::NewRoute(route)) = decode(message) else { continue };
             for attribute in &route.attributes {
                 match attribute {
-                    RouteAttribute::Oif(device) => found.extend(next_hop(*device, &route.attributes)),
-                    RouteAttribute::MultiPath(hops) => {
-                        found.extend(hops.iter().filter_map(|hop| next_hop(hop.interface_index, &hop.attributes)));
+                    RouteAttribute::Oif(device) => {
+                        found.extend(gateway(&route.attributes).map(|ip| NextHop { device: *device, ip }))
                     }
+                    RouteAttribute::MultiPath(hops) => found.extend(hops.iter().filter_map(next_hop)),
                     _ => {}
                 }
             }
@@ -217,12 +230,12 @@ impl RouteSocket {
 
     /// Returns the ID that this namespace has assigned to another one, if any.
     pub(in crate::linux) fn number_of(&self, other: &NetNs) -> Option<u32> {
-        let mut message = NsidMessage::default();
-        message.attributes.push(NsidAttribute::Fd(other.as_raw_fd().cast_unsigned()));
-        let answer = self.request(RouteNetlinkMessage::GetNsId(message), 0).ok()?;
+        let mut message = NsIdMessage::default();
+        message.attributes.push(NsIdAttribute::Fd(other.as_raw_fd().cast_unsigned()));
+        let answer = self.request(&RouteNetlinkMessage::GetNsId(message), 0).ok()?;
         let RouteNetlinkMessage::NewNsId(found) = decode(answer.first()?)? else { return None };
         found.attributes.into_iter().find_map(|attribute| match attribute {
-            NsidAttribute::Id(number) => u32::try_from(number).ok(),
+            NsIdAttribute::Id(number) => u32::try_from(number).ok(),
             _ => None,
         })
     }
@@ -234,11 +247,26 @@ impl RouteSocket {
             IpAddr::V6(_) => (AddressFamily::Inet6, 128),
         };
         message.attributes.push(RouteAttribute::Destination(address.into()));
-        let answer = self.request(RouteNetlinkMessage::GetRoute(message), 0).ok()?;
+        let answer = self.request(&RouteNetlinkMessage::GetRoute(message), 0).ok()?;
         answer.iter().find_map(|message| match decode(message)? {
             RouteNetlinkMessage::NewRoute(route) => Some(route),
             _ => None,
         })
+    }
+}
+
+/// Serializes a request. Fails with `EINVAL`, as the kernel would, if a value does not fit its attribute.
+fn encode(message: &RouteNetlinkMessage, flags: u16) -> nix::Result<Vec<u8>> {
+    let mut body = Vec::new();
+    message.emit(&mut body).map_err(|_| Errno::EINVAL)?;
+    Ok(request_message(message.message_type(), flags, &body))
+}
+
+/// Parses one message of a reply. Returns `None` if it is invalid.
+fn decode(message: &[u8]) -> Option<RouteNetlinkMessage> {
+    match NetlinkMessage::deserialize(message).ok()?.payload {
+        NetlinkPayload::InnerMessage(value) => Some(value),
+        _ => None,
     }
 }
 
@@ -335,7 +363,7 @@ mod tests {
         ] {
             let mut link = LinkMessage::default();
             link.attributes.push(LinkAttribute::LinkInfo(vec![LinkInfo::PortKind(master)]));
-            let port = interface(&encode(RouteNetlinkMessage::NewLink(link), 0)).unwrap();
+            let port = interface(&encode(&RouteNetlinkMessage::NewLink(link), 0).unwrap()).unwrap();
             assert_eq!((port.master_is_bridge, port.sends_for_master), expected);
         }
     }
@@ -352,7 +380,7 @@ mod tests {
             if swapped {
                 message.attributes.reverse();
             }
-            let message = encode(RouteNetlinkMessage::NewAddress(message), 0);
+            let message = encode(&RouteNetlinkMessage::NewAddress(message), 0).unwrap();
             assert_eq!(address(&message), Some(Address { device: 7, net: IpNet::new(near, 32).unwrap() }));
         }
     }

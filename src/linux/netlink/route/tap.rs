@@ -3,12 +3,12 @@
 use anyhow::{Context, Result, bail};
 use nix::errno::Errno;
 use rtnetlink::LinkUnspec;
-use rtnetlink::packet_core::{DefaultNla, Emitable};
+use rtnetlink::packet_core::{DefaultNla, Emitable, Nla};
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::link::{AfSpecInet6, AfSpecUnspec, In6AddrGenMode, LinkAttribute};
 use rtnetlink::packet_route::tc::{
-    TcAction, TcActionAttribute, TcActionMirror, TcActionMirrorOption, TcActionOption, TcActionType, TcAttribute,
-    TcFilterBpf, TcHandle, TcMessage, TcMirror, TcMirrorActionType, TcOption,
+    TcActionAttribute, TcActionGeneric, TcActionMirror, TcActionMirrorOption, TcActionOption, TcActionType,
+    TcAttribute, TcFilterBpf, TcHandle, TcMessage, TcMirror, TcMirrorActionType, TcOption,
 };
 
 use super::RouteSocket;
@@ -29,7 +29,7 @@ impl RouteSocket {
         let link = || LinkUnspec::new_with_name(name);
         let no_addresses = AfSpecUnspec::Inet6(vec![AfSpecInet6::AddrGenMode(In6AddrGenMode::None)]);
         // This fails only if the kernel has no IPv6.
-        let _ = self.set_link(link().append_extra_attribute(LinkAttribute::AfSpecUnspec(vec![no_addresses])).build());
+        let _ = self.set_link(link().append_attribute(LinkAttribute::AfSpecUnspec(vec![no_addresses])).build());
         self.add_qdisc(index, "noqueue", TcHandle::ROOT, "CONFIG_NET_SCHED")?;
         self.add_qdisc(index, "clsact", TcHandle::CLSACT, "CONFIG_NET_SCH_INGRESS")?;
         let settings = link().mtu(MAX_MTU).txqueuelen(1).arp(false).up();
@@ -39,22 +39,23 @@ impl RouteSocket {
 
     /// False only if the namespace certainly has no device with this index.
     pub fn may_have_device(&self, index: u32) -> bool {
-        self.request(RouteNetlinkMessage::GetLink(LinkUnspec::new_with_index(index).build()), 0) != Err(Errno::ENODEV)
+        self.request(&RouteNetlinkMessage::GetLink(LinkUnspec::new_with_ifindex(index).build()), 0)
+            != Err(Errno::ENODEV)
     }
 
     /// Makes the frames that are sent on `tap` arrive on `device`, if their mark has the given bits in `mask`.
     pub fn redirect_to_ingress(&self, tap: u32, (mask, bits): (u32, u32), device: u32) -> Result<()> {
-        let mut mirror = TcMirror::default();
-        mirror.generic.action = TcActionType::Stolen;
-        mirror.eaction = TcMirrorActionType::IngressRedir;
-        mirror.ifindex = device;
-        let mut action = TcAction::default();
-        action.attributes = vec![
+        let mut generic = TcActionGeneric::default();
+        generic.action = TcActionType::Stolen;
+        let mirror = TcMirror::new(generic, TcMirrorActionType::IngressRedir, device);
+        let attributes = [
             TcActionAttribute::Kind(TcActionMirror::KIND.into()),
-            TcActionAttribute::Options(vec![TcActionOption::Mirror(TcActionMirrorOption::Parms(mirror))]),
+            TcActionAttribute::Options(vec![TcActionOption::Mirror(TcActionMirrorOption::Params(mirror))]),
         ];
-        let mut actions = vec![0; action.buffer_len()];
-        action.emit(&mut actions);
+        let (mut action, mut actions) = (Vec::new(), Vec::new());
+        attributes.as_slice().emit(&mut action)?;
+        // In a list of actions, an attribute's type is its position, from 1.
+        DefaultNla::new(1, action).emit(&mut actions)?;
         let program = mark_filter(mask, bits);
         let options = [
             (TCA_BPF_OPS_LEN, u16::try_from(program.len())?.to_ne_bytes().to_vec()),
@@ -62,10 +63,10 @@ impl RouteSocket {
             (TCA_BPF_ACT, actions),
         ];
         let options = options.map(|(kind, value)| TcOption::Other(DefaultNla::new(kind, value)));
-        let mut filter = tc_message(tap, TcFilterBpf::KIND, TcHandle { major: u16::MAX, minor: TcHandle::MIN_EGRESS });
+        let mut filter = tc_message(tap, TcFilterBpf::KIND, TcHandle::new(u16::MAX, TcHandle::MIN_EGRESS));
         filter.header.info = FILTER_INFO;
         filter.attributes.push(TcAttribute::Options(options.into()));
-        match self.create(RouteNetlinkMessage::NewTrafficFilter(filter)) {
+        match self.create(&RouteNetlinkMessage::NewFilter(filter)) {
             // The device has just been removed.
             Err(Errno::ENODEV) => Ok(()),
             added => require(added, "a tc filter", "CONFIG_NET_CLS_BPF and CONFIG_NET_ACT_MIRRED"),
@@ -73,7 +74,7 @@ impl RouteSocket {
     }
 
     fn add_qdisc(&self, device: u32, kind: &str, parent: TcHandle, config: &str) -> Result<()> {
-        let added = self.create(RouteNetlinkMessage::NewQueueDiscipline(tc_message(device, kind, parent)));
+        let added = self.create(&RouteNetlinkMessage::NewQdisc(tc_message(device, kind, parent)));
         require(added, &format!("a {kind} qdisc"), config)
     }
 }

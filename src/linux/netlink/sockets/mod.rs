@@ -10,18 +10,18 @@ mod record;
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result};
+use netlink_packet_core::{Emitable, NLM_F_DUMP};
 use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, SocketId, StateFlags};
-use netlink_packet_sock_diag::{AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SOCK_DESTROY, SockDiagMessage};
+use netlink_packet_sock_diag::{AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SOCK_DESTROY, SOCK_DIAG_BY_FAMILY};
 use nix::errno::Errno;
 use nix::sys::socket::SockProtocol;
-use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST};
 
 pub(crate) use self::destroyed::DestroyedSockets;
 pub(in crate::linux) use self::parse::{bytes_received, bytes_written};
 pub use self::record::{Ends, MIN_ACK_DELAY, Protocol, Served, Socket, TcpState, TcpTimer};
-use super::{NetlinkSocket, encode};
+use super::{NetlinkSocket, request_message};
 use crate::linux::netns::NetNs;
-use crate::nft::encode::netlink::{HEADER, messages};
+use crate::nft::encode::netlink::messages;
 
 /// `TCPDIAG_GETSOCK` and the size of its `struct inet_diag_req`. Only this older request lists both address families.
 const LIST_TCP: u16 = 18;
@@ -29,9 +29,6 @@ const LIST_TCP_SIZE: usize = 60;
 /// Offsets of `idiag_ext` and `idiag_states` in that request.
 const LIST_TCP_EXTENSIONS: usize = 3;
 const LIST_TCP_STATES: usize = 52;
-
-/// Offset of `nlmsg_type` in a message.
-const MESSAGE_TYPE: usize = 4;
 
 /// A failed listing usually means that support is neither built in nor available as a module.
 const CANNOT_LIST: &str = "cannot list sockets (needs the kernel modules tcp_diag and udp_diag)";
@@ -50,8 +47,7 @@ pub(crate) fn abort_connections(ns: &NetNs, connections: &[Ends]) -> Result<()> 
     let diag = DiagSocket::open(ns)?;
     for socket in diag.look_up(connections).into_iter().filter(Socket::is_established) {
         // Without the cookie, the kernel would abort the listener if the connection has just ended.
-        let mut request = connection_request(&socket.ends(), socket.cookie.to_ne_bytes());
-        request[MESSAGE_TYPE..][..2].copy_from_slice(&SOCK_DESTROY.to_ne_bytes());
+        let request = connection_request(SOCK_DESTROY, &socket.ends(), socket.cookie.to_ne_bytes());
         match diag.0.request(&request) {
             Ok(_) | Err(Errno::ENOENT | Errno::ESTALE) => {}
             Err(error) => return Err(error).context("cannot abort a connection (needs CONFIG_INET_DIAG_DESTROY)"),
@@ -100,7 +96,7 @@ impl DiagSocket {
     }
 
     fn look_up_one(&self, ends: &Ends) -> Option<Socket> {
-        let answer = self.0.request(&connection_request(ends, ANY_COOKIE)).ok()?;
+        let answer = self.0.request(&connection_request(SOCK_DIAG_BY_FAMILY, ends, ANY_COOKIE)).ok()?;
         // If there is no such connection, the kernel returns the listening socket instead.
         parse::socket(answer.first()?).filter(Socket::is_open)
     }
@@ -109,7 +105,7 @@ impl DiagSocket {
         let mut sockets = Vec::new();
         for socket_id in [SocketId::new_v4(), SocketId::new_v6()] {
             let request = InetRequest { states: states.clone(), ..request(IPPROTO_UDP, socket_id) };
-            sockets.extend(self.list(&encode(SockDiagMessage::InetRequest(request), NLM_F_DUMP), &parse)?);
+            sockets.extend(self.list(&encode(SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, &request), &parse)?);
         }
         Ok(sockets)
     }
@@ -119,7 +115,7 @@ impl DiagSocket {
     }
 }
 
-fn connection_request((local, remote): &Ends, cookie: [u8; 8]) -> Vec<u8> {
+fn connection_request(kind: u16, (local, remote): &Ends, cookie: [u8; 8]) -> Vec<u8> {
     let socket_id = SocketId {
         source_port: local.port(),
         destination_port: remote.port(),
@@ -128,7 +124,13 @@ fn connection_request((local, remote): &Ends, cookie: [u8; 8]) -> Vec<u8> {
         interface_id: scope(local).max(scope(remote)),
         cookie,
     };
-    encode(SockDiagMessage::InetRequest(request(IPPROTO_TCP, socket_id)), 0)
+    encode(kind, 0, &request(IPPROTO_TCP, socket_id))
+}
+
+fn encode(kind: u16, flags: u16, request: &InetRequest) -> Vec<u8> {
+    let mut body = vec![0; request.buffer_len()];
+    request.emit(&mut body);
+    request_message(kind, flags, &body)
 }
 
 fn scope(address: &SocketAddr) -> u32 {
@@ -139,11 +141,7 @@ fn list_tcp_request(states: &StateFlags) -> Vec<u8> {
     let mut body = [0; LIST_TCP_SIZE];
     body[LIST_TCP_EXTENSIONS] = ExtensionFlags::INFO.bits();
     body[LIST_TCP_STATES..][..4].copy_from_slice(&states.bits().to_ne_bytes());
-
-    let length = u32::try_from(HEADER + LIST_TCP_SIZE).unwrap_or_default();
-    let flags = NLM_F_REQUEST | NLM_F_DUMP;
-    let sequence_and_port = [0; 8];
-    [&length.to_ne_bytes()[..], &LIST_TCP.to_ne_bytes(), &flags.to_ne_bytes(), &sequence_and_port, &body].concat()
+    request_message(LIST_TCP, NLM_F_DUMP, &body)
 }
 
 fn request(protocol: u8, socket_id: SocketId) -> InetRequest {

@@ -3,12 +3,12 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
 use std::time::Duration;
 
+use netlink_packet_core::Parseable;
 use netlink_packet_sock_diag::inet::{InetResponseHeader, Timer};
 use netlink_packet_sock_diag::{
     TCP_CLOSE_WAIT, TCP_CLOSING, TCP_ESTABLISHED, TCP_FIN_WAIT1, TCP_FIN_WAIT2, TCP_LAST_ACK, TCP_SYN_RECV,
     TCP_SYN_SENT,
 };
-use rtnetlink::packet_core::Parseable;
 
 use super::record::{MIN_ACK_DELAY, Protocol, Served, Socket, TcpState, TcpTimer};
 use crate::id::Inode;

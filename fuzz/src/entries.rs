@@ -19,7 +19,7 @@ pub fn peers(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     match text.parse::<PeerSpec>() {
         Ok(spec) => check_spec(text, &spec),
-        Err(error) => assert!(!error.is_empty()),
+        Err(error) => assert_ne!(error, ""),
     }
     for spec in parse_peers(text).unwrap_or_default() {
         check_spec(&spec.text, &spec);

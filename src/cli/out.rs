@@ -152,7 +152,7 @@ pub(super) fn print_partial(
     json: bool,
 ) -> Result<ExitCode> {
     if has_content || errors.is_empty() {
-        rendered.print(json)?;
+        let _ = rendered.print(json)?;
     }
     all_of(errors).map(|()| rendered.code.into())
 }

@@ -12,7 +12,7 @@ fn troubleshooting_headings_are_in_the_source() {
 
     let page = prose(&path("docs/understand/troubleshooting.md"));
     let messages: Vec<_> = page.lines().filter(|line| line.starts_with('#')).flat_map(code_spans).collect();
-    assert!(!messages.is_empty());
+    assert_ne!(messages, [] as [&str; 0]);
     for message in messages {
         assert!(code.contains(message), "{message}");
     }

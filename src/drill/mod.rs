@@ -1,141 +1,130 @@
-//! A drill runs a client once without a fault and once per failure.
+//! A drill runs the user's service through failures, and judges how it copes.
 //!
-//! `spec` derives the rounds from the options, and `check` validates their faults. `split` divides the rounds of
-//! `--etcd` among the jobs, and `job` schedules them. `round` executes one, `client` records what the client does, and
-//! `judge` turns that into a result. `gate` decides whether the result counts. `etcd` is the cluster of `--etcd`.
-//! `pair` runs the rounds of `--leads`, which have two copies of the service.
+//! `peer`, `etcd` and `leaders` are the three drills, each with its options, rounds, judge and report. They rest on
+//! `stage`, which schedules rounds and has the steps that they share, `service`, which runs the user's commands, `lab`,
+//! which has the cluster, and `evidence`, which measures what a client has done.
 
-mod check;
-mod client;
-mod container;
-mod context;
-mod diagnosis;
 mod etcd;
-mod gate;
-mod job;
-mod judge;
-mod pair;
-mod pair_jobs;
-mod round;
-mod spec;
-mod split;
+mod evidence;
+mod lab;
+mod leaders;
+mod options;
+mod peer;
+mod report;
+mod service;
+mod stage;
+#[cfg(test)]
+mod tests;
 
 use anyhow::Result;
 
-pub(crate) use self::check::{check, list_etcd_rounds};
-pub(crate) use self::container::{ContainerCommand, EngineName, Placement};
-pub(crate) use self::context::Setup;
-pub(crate) use self::etcd::{Etcd, Forward, LabConditions, RequestNamespace, check_space_for_labs};
-pub(crate) use self::gate::Gate;
-use self::job::{Job, RoundEnd, Run};
-#[cfg(test)]
-pub(crate) use self::judge::etcd::Recording;
-#[cfg(test)]
-pub(crate) use self::judge::pair::PairRecording;
-pub(crate) use self::pair::PairLabs;
-use self::round::Shared;
-pub(crate) use self::spec::{
-    BASELINE_KIND, Drill, DrillKind, EtcdOptions, Judge, Limits, PairFailure, PairOptions, Pattern, Patterns, Plan,
-    Request, Service, Victims,
+use self::etcd::title;
+pub(crate) use self::etcd::{EtcdDrill, EtcdOptions, Plan, Victims, is_after_stop};
+pub(crate) use self::lab::{Etcd, Forward, LabConditions, RequestNamespace, check_space_for_labs};
+pub(crate) use self::leaders::{LeadersDrill, PairOptions, PairPlan};
+pub(crate) use self::options::{
+    BASELINE_KIND, DrillKind, Gate, Judge, Limits, Options, Pattern, Patterns, Request, Service,
 };
+use self::peer::Round;
+pub(crate) use self::peer::{PeerDrill, PeerOptions};
+pub(crate) use self::report::Report;
+pub(crate) use self::service::{ContainerCommand, EngineName, Launch, Placement, Setup};
+use self::stage::Stage;
 use crate::cleanup::cancel::CancelToken;
-use crate::cleanup::restore::execute_pending;
-use crate::fault::joined;
-use crate::linux::thread::at_once;
-use crate::record::{Record, step_order};
-use crate::recorded_run::{Ended, Header, WorkFiles, begin, finish};
+use crate::record::Record;
+use crate::recorded_run::{Ended, Header, begin};
 
 /// The name of every drill in its record and its dry run.
 pub(crate) const DRILL_NAME: &str = "drill";
 
-/// Runs the rounds, then ends what their commands have left running. `setups` has one entry for each part of
-/// [`Drill::split`]. Returns an error only if the drill cannot start.
-pub(crate) fn run(
-    drill: &Drill,
-    mut setups: Vec<Setup>,
-    pair_labs: Option<&PairLabs>,
-    record: &Record,
-    cancel: &CancelToken,
-) -> Result<Ended> {
-    let guard = &begin(record, header(drill))?;
-    for setup in &setups {
-        setup.work.create(guard, &setup.privilege)?;
-    }
-    for text in drill.notes() {
-        record.note(text);
-    }
-    record.zero();
-
-    let run = &Run { whole: drill, record, cancel, guard, shared: Shared::default(), is_broken: false.into() };
-    let mut results = run_jobs(run, &setups);
-    let mut work_files = open_work_files(&setups, record);
-    if let Some(labs) = pair_labs
-        && !drill.pair_rounds().is_empty()
-    {
-        // Frees the disk space for the labs of the pairs.
-        setups.iter_mut().for_each(Setup::remove_lab);
-        results.extend(run.run_pairs(labs, &mut work_files));
-    }
-
-    let mut ends = Vec::new();
-    let mut cleanup_errors = Vec::new();
-    for end in results {
-        match end {
-            Ok(end) => ends.push(end),
-            Err(error) => cleanup_errors.push(error),
-        }
-    }
-    ends.sort_by_key(|end| step_order(&end.step));
-    let failed = ends.iter().filter_map(|end| end.failed.clone()).collect();
-    let first_error = ends.into_iter().find_map(|end| end.error);
-
-    match execute_pending(guard, &cancel.second()) {
-        Ok(results) => cleanup_errors.extend(results.into_iter().filter_map(|(_, result)| result.err())),
-        Err(error) => cleanup_errors.push(error),
-    }
-    Ok(finish(record, first_error, failed, cleanup_errors, work_files, cancel))
+/// A drill that is ready to run.
+#[expect(clippy::large_enum_variant, reason = "a process has only one")]
+pub(crate) enum Drill {
+    Peer(PeerDrill),
+    Etcd(EtcdDrill),
+    Leaders(LeadersDrill),
 }
 
-fn run_jobs(run: &Run, setups: &[Setup]) -> Vec<Result<RoundEnd>> {
-    let mut tasks = Vec::new();
-    for (number, setup) in (1..).zip(setups) {
-        let number = (setups.len() > 1).then_some(number);
-        if let Some(number) = number {
-            let rounds = joined(setup.drill.etcd_plans().iter().map(|plan| plan.name), ", ");
-            run.record.note(format!("job {number} runs {rounds}"));
-        }
-        let job = Job { number, run, setup };
-        tasks.push(move || job.run());
-    }
-
-    let mut ends = Vec::new();
-    for result in at_once(tasks) {
-        match result {
-            Ok(of_job) => ends.extend(of_job),
-            Err(error) => ends.push(Err(error)),
+impl Drill {
+    pub(crate) fn options(&self) -> &Options {
+        match self {
+            Self::Peer(drill) => &drill.setup.options,
+            Self::Etcd(drill) | Self::Leaders(LeadersDrill { with_one_copy: drill, .. }) => &drill.options,
         }
     }
-    ends
-}
 
-fn open_work_files(setups: &[Setup], record: &Record) -> WorkFiles {
-    if let [only] = setups {
-        return WorkFiles::open(&only.work, &only.privilege, record);
+    /// The `kind` of each round in its report, in order.
+    pub(crate) fn round_names(&self) -> Vec<&'static str> {
+        match self {
+            Self::Peer(drill) => drill.rounds().iter().map(Round::name).collect(),
+            Self::Etcd(drill) => drill.etcd.round_names(),
+            Self::Leaders(drill) => [drill.with_one_copy.etcd.round_names(), drill.pair.round_names()].concat(),
+        }
     }
-    let mut files = WorkFiles::default();
-    for (number, setup) in (1..).zip(setups) {
-        files.add_directory(&format!("job{number}"), WorkFiles::open(&setup.work, &setup.privilege, record));
-    }
-    files
-}
 
-fn header(drill: &Drill) -> Header {
-    Header {
-        name: DRILL_NAME.into(),
-        about: drill.about(),
-        seed: 0,
-        replay: None,
-        nodes: Vec::new(),
-        plan: (1..).zip(drill.titles()).map(|(number, title)| [format!("{number}"), title]).collect(),
+    pub(crate) fn report(&self) -> Report {
+        match self {
+            Self::Peer(drill) => Report::Peer(drill.report()),
+            Self::Etcd(drill) => Report::Etcd(drill.report()),
+            Self::Leaders(drill) => Report::Leaders(drill.report()),
+        }
+    }
+
+    /// Runs the rounds, then ends what their commands have left running. Returns an error only if it cannot start.
+    pub(crate) fn run(self, record: &Record, cancel: &CancelToken) -> Result<Ended> {
+        let guard = &begin(record, self.header())?;
+        let (setups, own_notes) = match &self {
+            Self::Peer(drill) => (vec![&drill.setup], Vec::new()),
+            Self::Etcd(drill) | Self::Leaders(LeadersDrill { with_one_copy: drill, .. }) => {
+                (drill.setups(), drill.notes())
+            }
+        };
+        for setup in setups {
+            setup.work.create(guard, &setup.privilege)?;
+        }
+        for text in self.notes(own_notes) {
+            record.note(text);
+        }
+        record.zero();
+
+        let stage = Stage::new(record, cancel, guard);
+        // The cleanup may need the cluster, so a borrowed drill outlives it.
+        match self {
+            Self::Peer(ref drill) => drill.run(&stage),
+            Self::Etcd(ref drill) => drill.run(&stage),
+            Self::Leaders(drill) => drill.run(&stage),
+        }
+        Ok(stage.finish())
+    }
+
+    fn notes(&self, mut notes: Vec<String>) -> Vec<String> {
+        if self.options().command.is_none() {
+            let text = "drill does not restart the service, so damage from one round can carry over to the next";
+            notes.insert(0, text.into());
+        }
+        let mut unselected = self.options().gate.accepted.clone();
+        unselected.retain(|name| !self.round_names().contains(name));
+        if !unselected.is_empty() {
+            notes.push(format!("--accept has no effect on {}, which --kinds omits", unselected.join(", ")));
+        }
+        notes
+    }
+
+    fn header(&self) -> Header {
+        let options = self.options();
+        let running = || options.service.as_ref().map(|service| format!("the service behind `{}`", service.request));
+        let client = options.command.as_ref().map(|command| format!("`{command}`")).or_else(running);
+        let (peers, titles): (_, Vec<_>) = match self {
+            Self::Peer(drill) => (options.peers(), drill.rounds().iter().map(Round::describe).collect()),
+            Self::Etcd(_) | Self::Leaders(_) => ("etcd".into(), self.round_names().into_iter().map(title).collect()),
+        };
+        Header {
+            name: DRILL_NAME.into(),
+            about: format!("How {} copes with failures of {peers}.", client.unwrap_or_default()),
+            seed: 0,
+            replay: None,
+            nodes: Vec::new(),
+            plan: (1..).zip(titles).map(|(number, title)| [format!("{number}"), title]).collect(),
+        }
     }
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Arg, Args, ValueEnum};
-use strum::IntoEnumIterator;
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::drill_lab::{DrillLabArgs, ETCD};
@@ -15,7 +14,7 @@ use super::drill_leads::{DrillLeadsArgs, check_command};
 use super::list::{List, ListParser, Trimmed, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use super::strict;
-use crate::drill::{DrillKind, EngineName, Judge, LabConditions, PairFailure, PairOptions, Pattern, Plan, Request};
+use crate::drill::{DrillKind, EngineName, Judge, LabConditions, PairOptions, PairPlan, Pattern, Plan, Request};
 use crate::error::Usage;
 use crate::fault::time::duration;
 use crate::fault::{
@@ -355,13 +354,13 @@ fn kind_names() -> Trimmed<PossibleValuesParser> {
             names.push(PossibleValue::new(plan.name).help(plan.help));
         }
     }
-    names.extend(PairFailure::iter().map(|failure| PossibleValue::new(failure.name()).help(failure.help())));
+    names.extend(PairPlan::all().map(|plan| PossibleValue::new(plan.name).help(plan.help)));
     Trimmed(names.into())
 }
 
 fn kinds_long_help() -> String {
     let rounds: Vec<_> = Plan::all(true).iter().map(|plan| format!("  {:19}{}", plan.name, plan.help)).collect();
-    let pair_rounds: Vec<_> = PairFailure::iter().map(|pair| format!("  {:19}{}", pair.name(), pair.help())).collect();
+    let pair_rounds: Vec<_> = PairPlan::all().map(|pair| format!("  {:19}{}", pair.name, pair.help)).collect();
     format!("{KINDS_HELP}.\n\n{KINDS_DETAILS}\n{}\n\n{PAIR_KINDS}\n{}", rounds.join("\n"), pair_rounds.join("\n"))
 }
 
@@ -389,8 +388,8 @@ fn find_plan(name: &str, has_private_lab: bool) -> Result<&'static Plan, Usage> 
 }
 
 fn etcd_round_name(name: &str) -> Result<&'static str, Usage> {
-    match PairFailure::named(name) {
-        Some(failure) => Ok(failure.name()),
+    match PairPlan::named(name) {
+        Some(plan) => Ok(plan.name),
         None => Ok(find_plan(name, true)?.name),
     }
 }
@@ -409,7 +408,7 @@ impl DrillArgs {
         let has_defaults = self.kinds.is_empty() && (self.pair.leads.is_none() || self.request.is_some());
         let mut plans = if has_defaults { Plan::defaults(has_private_lab) } else { Vec::new() };
         let names = if self.kinds.is_empty() { &self.accept } else { &self.kinds };
-        for name in names.iter().filter(|name| PairFailure::named(name).is_none()) {
+        for name in names.iter().filter(|name| PairPlan::named(name).is_none()) {
             let plan = find_plan(name, has_private_lab)?;
             if !plans.iter().any(|earlier| earlier.name == plan.name) {
                 plans.push(plan);
@@ -419,21 +418,21 @@ impl DrillArgs {
         Ok(plans)
     }
 
-    /// `None` without `--leads`.
-    pub(crate) fn pair_options(&self) -> Result<Option<PairOptions>, Usage> {
+    /// `None` without `--leads`. `command` is COMMAND, quoted for the shell.
+    pub(crate) fn pair_options(&self, command: String) -> Result<Option<PairOptions>, Usage> {
         if self.pair.leads.is_none()
-            && let Some(failure) = self.kinds.iter().chain(&self.accept).find_map(|name| PairFailure::named(name))
+            && let Some(plan) = self.kinds.iter().chain(&self.accept).find_map(|name| PairPlan::named(name))
         {
-            return Err(Usage(format!("{} runs two copies, so it needs --leads", failure.name())));
+            return Err(Usage(format!("{} runs two copies, so it needs --leads", plan.name)));
         }
 
-        let mut rounds = if self.kinds.is_empty() { PairFailure::iter().collect() } else { Vec::new() };
-        for failure in self.kinds.iter().filter_map(|name| PairFailure::named(name)) {
-            if !rounds.contains(&failure) {
-                rounds.push(failure);
+        let mut plans: Vec<_> = if self.kinds.is_empty() { PairPlan::all().collect() } else { Vec::new() };
+        for plan in self.kinds.iter().filter_map(|name| PairPlan::named(name)) {
+            if !plans.iter().any(|earlier| earlier.name == plan.name) {
+                plans.push(plan);
             }
         }
-        Ok(self.pair.options(rounds))
+        Ok(self.pair.options(plans, command))
     }
 
     pub(crate) fn lab_conditions(&self) -> LabConditions {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::drill_lab::ETCD;
-use crate::drill::{PairFailure, PairOptions};
+use crate::drill::{PairOptions, PairPlan};
 use crate::fault::time::duration;
 
 const DEFAULT_READY_WITHIN: Duration = Duration::from_secs(90);
@@ -80,9 +80,10 @@ pub(super) fn check_command(text: &str) -> Result<String, String> {
 
 impl DrillLeadsArgs {
     /// `None` without `--leads`.
-    pub(super) fn options(&self, rounds: Vec<PairFailure>) -> Option<PairOptions> {
+    pub(super) fn options(&self, plans: Vec<&'static PairPlan>, command: String) -> Option<PairOptions> {
         Some(PairOptions {
-            rounds,
+            plans,
+            command,
             leads: self.leads.clone()?,
             ready: self.ready.clone(),
             ready_within: self.ready_within.unwrap_or(DEFAULT_READY_WITHIN),

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::{Etcd, HealthLog};
+use super::health::HealthLog;
+use super::judge::{Census, Counts};
 use crate::cleanup::cancel::CancelToken;
 use crate::cluster::Lease;
-use crate::drill::judge::etcd::{Census, Counts};
+use crate::drill::lab::Etcd;
 use crate::linux::thread::{at_once, lock};
 
 const MIN_PAUSE: Duration = Duration::from_secs(1);
@@ -20,10 +21,10 @@ const PAUSE_FACTOR: u32 = 10;
 
 /// The readings, oldest first, each with the time of its start.
 #[derive(Default)]
-pub(in crate::drill) struct CensusLog(Mutex<Vec<(Instant, Census)>>);
+pub(crate) struct CensusLog(Mutex<Vec<(Instant, Census)>>);
 
 /// Fills the log until `stop` is cancelled.
-pub(in crate::drill) fn take_censuses(etcd: &Etcd, health: &HealthLog, log: &CensusLog, stop: &CancelToken) {
+pub(crate) fn take_censuses(etcd: &Etcd, health: &HealthLog, log: &CensusLog, stop: &CancelToken) {
     let names = etcd.names();
     let mut pause = Duration::ZERO;
     while stop.sleep(pause) {
@@ -61,19 +62,19 @@ fn read_leases(etcd: &Etcd, leader: &str) -> Result<Vec<Lease>> {
 
 impl CensusLog {
     /// The readings from the last one before `start` on, with their times since `start`.
-    pub(in crate::drill) fn since(&self, start: Instant) -> Vec<(Duration, Census)> {
+    pub(crate) fn since(&self, start: Instant) -> Vec<(Duration, Census)> {
         let log = lock(&self.0);
         let first = log.partition_point(|(at, _)| *at < start).saturating_sub(1);
         log[first..].iter().map(|(at, census)| (*at - start, census.clone())).collect()
     }
 
     /// The lowest counts in the last `window`. `None` unless all members have answered in it.
-    pub(in crate::drill) fn lowest(&self, window: Duration) -> Option<Counts> {
+    pub(crate) fn lowest(&self, window: Duration) -> Option<Counts> {
         Counts::lowest(&self.since(Instant::now().checked_sub(window)?))
     }
 
     /// The same for the usual counts.
-    pub(in crate::drill) fn usual(&self, window: Duration) -> Option<Counts> {
+    pub(crate) fn usual(&self, window: Duration) -> Option<Counts> {
         Counts::usual(&self.since(Instant::now().checked_sub(window)?))
     }
 }

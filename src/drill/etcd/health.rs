@@ -4,10 +4,10 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use super::Etcd;
+use super::plan::Effect;
 use crate::cleanup::cancel::CancelToken;
 use crate::cluster::Snapshot;
-use crate::drill::spec::Effect;
+use crate::drill::lab::Etcd;
 use crate::linux::thread::lock;
 
 const MIN_PAUSE: Duration = Duration::from_millis(400);
@@ -16,7 +16,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(3);
 const PAUSE_FACTOR: u32 = 5;
 
 #[derive(Default)]
-pub(in crate::drill) struct HealthLog(Mutex<Vec<HealthCheck>>);
+pub(crate) struct HealthLog(Mutex<Vec<HealthCheck>>);
 
 /// What one check of all members has found.
 #[derive(Clone)]
@@ -34,7 +34,7 @@ struct HealthCheck {
 }
 
 /// Fills the log until `stop` is cancelled.
-pub(in crate::drill) fn watch_health(etcd: &Etcd, log: &HealthLog, stop: &CancelToken) {
+pub(crate) fn watch_health(etcd: &Etcd, log: &HealthLog, stop: &CancelToken) {
     loop {
         let start = Instant::now();
         let check = match etcd.check_health() {
@@ -109,17 +109,17 @@ impl HealthCheck {
 
 impl HealthLog {
     /// What the latest check has found.
-    pub(in crate::drill) fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         lock(&self.0).last().map_or("no health check has ended".into(), |check| check.summary.clone())
     }
 
-    pub(in crate::drill) fn leader(&self) -> Option<String> {
+    pub(crate) fn leader(&self) -> Option<String> {
         let (leader, _) = lock(&self.0).last()?.leadership.clone()?;
         Some(leader)
     }
 
     /// The leader, if the last two checks began after `since` and found all members healthy under it.
-    pub(in crate::drill) fn steady_leader(&self, since: Instant) -> Option<String> {
+    pub(crate) fn steady_leader(&self, since: Instant) -> Option<String> {
         let checks = lock(&self.0);
         let [.., earlier, latest] = &checks[..] else { return None };
         let is_steady = earlier.start > since && earlier.is_healthy && latest.is_healthy;
@@ -128,12 +128,12 @@ impl HealthLog {
     }
 
     /// The end of the first check that began after `since` and found a quorum.
-    pub(in crate::drill) fn quorum_found(&self, since: Instant) -> Option<Instant> {
+    pub(crate) fn quorum_found(&self, since: Instant) -> Option<Instant> {
         lock(&self.0).iter().find(|check| check.start > since && check.leadership.is_some()).map(|check| check.end)
     }
 
     /// The end of the first check after `since` that showed the failure. `None` if a victim was back later.
-    pub(in crate::drill) fn confirmation(&self, effect: Effect, victims: &[String], since: Instant) -> Option<Instant> {
+    pub(crate) fn confirmation(&self, effect: Effect, victims: &[String], since: Instant) -> Option<Instant> {
         let checks = lock(&self.0);
         let later = &checks[checks.partition_point(|check| check.start < since)..];
         let first = later.iter().position(|check| victims.iter().all(|victim| check.shows(effect, victim)))?;
@@ -142,7 +142,7 @@ impl HealthLog {
     }
 
     /// Whether the cluster has a quorum now, but has lacked one or changed its leader since the check before `since`.
-    pub(in crate::drill) fn has_regained_quorum(&self, since: Instant) -> bool {
+    pub(crate) fn has_regained_quorum(&self, since: Instant) -> bool {
         let checks = lock(&self.0);
         let first = checks.partition_point(|check| check.end <= since).saturating_sub(1);
         let Some((latest, earlier)) = checks[first..].split_last() else { return false };
@@ -151,7 +151,7 @@ impl HealthLog {
 
     /// Whether one leader kept its quorum from a check before `start` to a check after `end`. `None` until that later
     /// check has ended.
-    pub(in crate::drill) fn had_quorum(&self, start: Instant, end: Instant) -> Option<bool> {
+    pub(crate) fn had_quorum(&self, start: Instant, end: Instant) -> Option<bool> {
         let checks = lock(&self.0);
         let first = checks.partition_point(|check| check.end <= start).saturating_sub(1);
         let last = checks.partition_point(|check| check.start < end);

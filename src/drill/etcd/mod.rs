@@ -1,316 +1,244 @@
-//! The cluster of `drill --etcd`: its members, and what drill can do to them.
+//! `drill --etcd`: one run of a service goes through the failures of an etcd cluster.
+//!
+//! Each job has its own cluster and service. It must stay on one thread, whose ID names the cgroup of its service.
 
-mod auth;
 mod census;
-mod client_port;
-mod forward;
 mod health;
-mod history;
-mod lab;
-mod no_proxy;
-mod shared;
-mod volatile;
+mod judge;
+mod needs;
+mod plan;
+mod report;
+mod round;
+mod split;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::thread;
 
-use anyhow::{Context, Result, bail, ensure};
-use nix::unistd::User;
+use anyhow::{Error, Result, anyhow};
 
-pub(super) use self::census::{CensusLog, take_censuses};
-pub(crate) use self::forward::Forward;
-pub(super) use self::health::{HealthLog, watch_health};
-pub(super) use self::history::{GrantedLease, History, LeaseId};
-use self::lab::PrivateLab;
-pub(super) use self::lab::ServiceHost;
-pub(crate) use self::lab::{LabConditions, check_space_for_labs};
-pub(crate) use self::shared::RequestNamespace;
-use crate::cleanup::guard::{CleanupAction, Script};
-use crate::cleanup::node_action::node_variables;
-use crate::cleanup::verb::Verb;
-use crate::cluster::{
-    ClientEndpoints, Cluster, EtcdMember, Evidence, HEALTH_TIMEOUT, Node, Observer, OtherNames, Snapshot, TlsFiles,
-    check_health,
-};
-use crate::drill::spec::{Need, Plan, Step};
-use crate::fault::{PeerSpec, joined};
-use crate::linux::container::launch::Network;
-use crate::linux::netlink::sockets::{Ends, abort_connections};
+use self::census::{CensusLog, take_censuses};
+use self::health::{HealthLog, watch_health};
+#[cfg(test)]
+pub(super) use self::judge::{BeforeFailure, Census, Changes, Counts, FailedCheck, Grace, Observations, Recording};
+pub(crate) use self::plan::{Plan, Victims};
+pub(crate) use self::report::is_after_stop;
+pub(super) use self::report::{ClusterSummary, EtcdReport, LaterRounds};
+use self::round::EtcdRounds;
+use self::split::split_plans;
+use crate::cleanup::cancel::CancelToken;
+use crate::drill::lab::{Etcd, LabConditions};
+use crate::drill::options::{BASELINE_KIND, NO_FAULT, Options};
+use crate::drill::service::{Launch, Setup};
+use crate::drill::stage::{Stage, StepEnd, step_id};
+use crate::error::{Missing, Usage, is_of};
+use crate::fault::{Kind, joined};
+use crate::linux::thread::{at_once, start_in};
+use crate::ops::Executor;
+use crate::recorded_run::{DryRun, DryRunStep};
 
-pub(super) const ETCDCTL_ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// Each request of a health check has its own handshake, which is slow on a busy machine.
-const TLS_HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
-const AUTH_SETUP_TIMEOUT: Duration = Duration::from_secs(10);
+const SHARED_FILES_ADVICE: &str = "with --jobs, several copies of the service run at once; if they share a fixed path, \
+     move it into $PLAYDEAD_WORK, or omit --jobs";
 
-pub(crate) struct Etcd {
-    /// The voters.
-    members: Vec<Member>,
-    /// The endpoints of the learners, which serve only stale reads.
-    learners: BTreeSet<SocketAddr>,
-    url_port: Option<u16>,
-    /// The certificates for the user's cluster.
-    tls_files: TlsFiles,
-    /// The members for health checks.
-    checked: Arc<Cluster>,
-    /// Where health checks come from. Without one, each member is checked in its own namespace.
-    observer: Option<Observer>,
-    lab: Option<PrivateLab>,
-    /// Describes a member that must not be killed, because it would lose its data.
-    volatile_member: Option<String>,
-    /// Set by the census. Until then drill sends no v2 request, which would count as that of a client.
-    has_v2_client: AtomicBool,
+/// The rounds with one copy, and the shell commands that run beside the requests.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct EtcdOptions {
+    /// Empty only with `--leads`.
+    pub(crate) plans: Vec<&'static Plan>,
+    pub(crate) always: Option<String>,
+    pub(crate) when_alone: Option<String>,
 }
 
-struct Member {
-    node: Node,
-    endpoints: ClientEndpoints,
+pub(crate) struct EtcdDrill {
+    /// The peers are not among them, because each job has its own members.
+    pub(crate) options: Options,
+    pub(crate) etcd: EtcdOptions,
+    cluster: ClusterSummary,
+    jobs: Vec<Job>,
 }
 
-impl Etcd {
-    /// Starts a lab that ends with this value. Also returns the lab's nodes.
-    pub(crate) fn in_private_lab(conditions: &LabConditions) -> Result<(Self, Arc<Cluster>)> {
-        let lab = PrivateLab::start(conditions)?;
-        let cluster = Arc::new(Cluster::new(lab.nodes()?, OtherNames::Rejected));
-        let members = cluster.members().cloned().collect();
-        let etcd = Self { lab: Some(lab), ..Self::new(members, Arc::clone(&cluster), None)? };
-        if conditions.has_auth {
-            let first = EtcdMember { timeout: AUTH_SETUP_TIMEOUT, ..etcd.member(&etcd.names()[0])? };
-            auth::enable(&first).context("cannot enable authentication in the private cluster")?;
-        }
-        Ok((etcd, cluster))
+struct Job {
+    /// Counted from 1. `None` for the only job, which no message names.
+    number: Option<usize>,
+    options: EtcdOptions,
+    etcd: Arc<Etcd>,
+    setup: Setup,
+}
+
+impl EtcdOptions {
+    /// The `kind` of each round in its report, in order.
+    pub(super) fn round_names(&self) -> Vec<&'static str> {
+        round_names(&self.plans)
     }
 
-    /// Each member is checked in its own namespace, unless there is an `observer`.
-    fn new(nodes: Vec<Node>, checked: Arc<Cluster>, observer: Option<Observer>) -> Result<Self> {
-        let mut etcd = Self {
-            members: Vec::new(),
-            learners: BTreeSet::new(),
-            url_port: None,
-            tls_files: TlsFiles::default(),
-            checked,
-            observer,
-            lab: None,
-            volatile_member: None,
-            has_v2_client: false.into(),
-        };
-        for node in nodes {
-            if node.voter == Some(false) {
-                etcd.learners.extend(node.client_addresses());
-            } else {
-                etcd.members.push(Member::new(node)?);
+    /// The dry run, with the `later` rounds at its end. It has no rules, because they depend on the members in use.
+    pub(crate) fn list_rounds(&self, options: &Options, later: &[&'static str]) -> Result<DryRun> {
+        let names_of = |plans: &[&'static Plan]| [&round_names(plans), later].concat();
+        let jobs: Vec<_> = split_plans(&self.plans, options.jobs).iter().map(|plans| names_of(plans)).collect();
+        let mut listing = DryRun::default();
+        for (number, name) in (1..).zip(names_of(&self.plans)) {
+            let earlier_rounds = jobs.iter().find_map(|names| names.iter().position(|other| *other == name));
+            let earliest = options.settle * u32::try_from(earlier_rounds.unwrap_or_default())?;
+            let text = title(name);
+            listing.add(DryRunStep { id: format!("{number}"), line: 0, at: None, earliest, text, writes: None })?;
+        }
+        Ok(listing)
+    }
+}
+
+fn round_names(plans: &[&Plan]) -> Vec<&'static str> {
+    let baseline = (!plans.is_empty()).then_some(BASELINE_KIND);
+    baseline.into_iter().chain(plans.iter().map(|plan| plan.name)).collect()
+}
+
+/// The title of a round's step.
+pub(super) fn title(name: &str) -> String {
+    if name == BASELINE_KIND { NO_FAULT } else { name }.into()
+}
+
+impl EtcdDrill {
+    /// Calls `connect` once for each job, and validates the faults. Only the private cluster has a `version`.
+    pub(crate) fn new(
+        options: Options,
+        etcd: EtcdOptions,
+        launch: &Launch,
+        version: Option<String>,
+        connect: impl Fn(&Options) -> Result<(Etcd, Executor)> + Sync,
+    ) -> Result<Self> {
+        let shares = split_plans(&etcd.plans, options.jobs);
+        let tasks = shares.iter().map(|_| || connect(&options));
+        let clusters = at_once(tasks.collect()).into_iter().collect::<Result<Vec<_>>>()?;
+        let mut members = LabConditions::member_names();
+        if let Some((cluster, _)) = clusters.first() {
+            cluster.check_tools(&etcd.plans)?;
+            members = cluster.names();
+        }
+
+        let count = shares.len();
+        let mut jobs = Vec::new();
+        for (number, (plans, (cluster, executor))) in (1..).zip(shares.into_iter().zip(clusters)) {
+            let cluster = Arc::new(cluster);
+            let own =
+                if options.jobs > 1 { options.with_name_suffix(&format!("job{number}")) } else { options.clone() };
+            let setup = Setup::new(own, executor, launch.clone())?.on_etcd(&cluster, number)?;
+            rehearse(&setup, &etcd.plans)?;
+            let options = EtcdOptions { plans, ..etcd.clone() };
+            jobs.push(Job { number: (count > 1).then_some(number), options, etcd: cluster, setup });
+        }
+        Ok(Self { options, etcd, cluster: ClusterSummary { version, members }, jobs })
+    }
+
+    pub(super) fn setups(&self) -> Vec<&Setup> {
+        self.jobs.iter().map(|job| &job.setup).collect()
+    }
+
+    pub(crate) fn plans_by_job(&self) -> impl Iterator<Item = &[&'static Plan]> {
+        self.jobs.iter().map(|job| &job.options.plans[..])
+    }
+
+    pub(super) fn notes(&self) -> Vec<String> {
+        let EtcdOptions { plans, always, when_alone } = &self.etcd;
+        let mut notes = Vec::new();
+        if when_alone.is_some() && !plans.iter().any(|plan| plan.leaves_service_alone()) {
+            notes.push("--when-alone does not run; add all-refused or all-silent to --kinds".into());
+        }
+        if plans.is_empty() && self.options.service.is_some() {
+            notes.push("--request does not run, because --kinds has only rounds with two copies".into());
+        }
+        if plans.is_empty() && always.is_some() {
+            notes.push("--always does not run in the rounds with two copies".into());
+        }
+        notes
+    }
+
+    pub(super) fn run(&self, stage: &Stage) {
+        for job in &self.jobs {
+            if let Some(number) = job.number {
+                let rounds = joined(job.options.plans.iter().map(|plan| plan.name), ", ");
+                stage.record.note(format!("job {number} runs {rounds}"));
             }
         }
-        ensure!(!etcd.members.is_empty(), "the cluster has no voting members");
-        etcd.members.sort_by(|one, other| one.node.name.cmp(&other.node.name));
-        Ok(etcd)
-    }
-
-    pub(crate) fn names(&self) -> Vec<String> {
-        self.members.iter().map(|member| member.node.name.clone()).collect()
-    }
-
-    /// All endpoints of these members. The learners fail only together with all of them.
-    pub(super) fn endpoints_of(&self, names: &[String]) -> BTreeSet<SocketAddr> {
-        let selected = self.members.iter().filter(|member| names.contains(&member.node.name));
-        let mut endpoints: BTreeSet<_> = selected.flat_map(|member| member.endpoints.all.iter().copied()).collect();
-        if names.len() == self.members.len() {
-            endpoints.extend(&self.learners);
-        }
-        endpoints
-    }
-
-    /// The same as the peers of a fault.
-    pub(crate) fn peers_of(&self, names: &[String]) -> Vec<PeerSpec> {
-        self.endpoints_of(names).iter().filter_map(|endpoint| endpoint.to_string().parse().ok()).collect()
-    }
-
-    /// The ports at which a server with an unknown address may be a member.
-    pub(super) fn client_ports(&self) -> BTreeSet<u16> {
-        self.endpoints_of(&self.names()).iter().map(SocketAddr::port).chain(self.url_port).collect()
-    }
-
-    pub(super) fn name_at(&self, endpoint: SocketAddr) -> Option<&str> {
-        let member = self.members.iter().find(|member| member.endpoints.all.contains(&endpoint))?;
-        Some(&member.node.name)
-    }
-
-    /// The variables with which the service, its checks and etcdctl reach the cluster.
-    pub(super) fn environment(&self) -> BTreeMap<String, String> {
-        let mut variables = self.lab.as_ref().map(|lab| lab.client_port.environment()).unwrap_or_default();
-        let authorities = self.members.iter().map(|member| self.authority(member));
-        variables.insert("ETCD_ENDPOINTS".into(), joined(authorities, ","));
-        variables.insert(ETCDCTL_ENDPOINTS.into(), self.endpoints_without(&[]));
-        variables.extend(no_proxy::variables(&self.hosts()));
-        variables
-    }
-
-    /// The names and addresses of the members, and those of the service in a private cluster.
-    fn hosts(&self) -> Vec<String> {
-        let mut hosts = Vec::new();
-        for member in &self.members {
-            hosts.extend(member.endpoints.all.iter().map(|endpoint| endpoint.ip().to_string()));
-            hosts.extend(member.node.access.server_names.iter().chain(&member.endpoints.host_name).cloned());
-        }
-        for (address, name) in self.service_network().iter().flat_map(|network| &network.hosts) {
-            hosts.extend([address.to_string(), name.clone()]);
-        }
-        hosts
-    }
-
-    /// `None` on the user's cluster.
-    pub(super) fn service_network(&self) -> Option<&Network> {
-        Some(&self.service_hosts().first()?.network)
-    }
-
-    /// Empty on the user's cluster.
-    pub(super) fn service_hosts(&self) -> &[ServiceHost] {
-        self.lab.as_ref().map_or(&[], |lab| &lab.hosts)
-    }
-
-    /// The endpoints of `--forward`.
-    pub(super) fn forwarded(&self) -> impl Iterator<Item = SocketAddr> {
-        self.lab.iter().flat_map(|lab| &lab.relays).flat_map(|relay| relay.endpoints)
-    }
-
-    /// Those of etcdctl's variables for the user's cluster that can conflict with a script's own flags.
-    pub(super) fn tls_variables(&self) -> BTreeMap<String, String> {
-        self.tls_files.etcdctl_variables()
-    }
-
-    /// The value of `ETCDCTL_ENDPOINTS`. If all members fail it lists them all, because etcdctl takes an empty list for
-    /// localhost.
-    pub(super) fn endpoints_without(&self, failing: &[String]) -> String {
-        let mut listed: Vec<_> = self.members.iter().filter(|member| !failing.contains(&member.node.name)).collect();
-        if listed.is_empty() {
-            listed.extend(&self.members);
-        }
-        let scheme = if self.is_lab_with_tls() { "https://" } else { "" };
-        joined(listed.iter().map(|member| format!("{scheme}{}", self.authority(member))), ",")
-    }
-
-    /// The `HOST:PORT` that the service is given.
-    fn authority(&self, member: &Member) -> String {
-        match &self.lab {
-            Some(lab) => lab.client_port.authority(&member.node.name, member.endpoints.preferred),
-            None => member.endpoints.authority(),
+        stage.schedule(self.jobs.len(), self.jobs.iter().collect(), |job, _| job.run(stage, &self.etcd.plans));
+        for job in &self.jobs {
+            stage.keep_work_files(&job.setup, job.number.map(|number| format!("job{number}")).as_deref());
         }
     }
 
-    /// Does nothing unless this is a private cluster with TLS.
-    pub(super) fn give_client_key_to(&self, user: &User) -> Result<()> {
-        let certificates = self.lab.as_ref().and_then(|lab| lab.client_port.tls.as_ref());
-        certificates.map_or(Ok(()), |files| files.give_client_key_to(user))
+    /// No round can run afterwards. The work directories stay.
+    pub(super) fn remove_labs(&mut self) {
+        self.jobs.clear();
     }
 
-    fn is_lab_with_tls(&self) -> bool {
-        self.lab.as_ref().is_some_and(|lab| lab.client_port.tls.is_some())
+    pub(super) fn report(&self) -> EtcdReport {
+        EtcdReport { cluster: self.cluster.clone(), options: self.etcd.clone(), limits: self.options.limits }
     }
+}
 
-    pub(super) fn check_health(&self) -> Result<Snapshot> {
-        let has_tls = self.is_lab_with_tls() || self.tls_files != TlsFiles::default();
-        let timeout = if has_tls { TLS_HEALTH_TIMEOUT } else { HEALTH_TIMEOUT };
-        check_health(Evidence::Active, &self.checked, self.observer.as_slice(), timeout)
+/// Validates each kind of fault once, so that a drill does not fail after several rounds.
+fn rehearse(setup: &Setup, plans: &[&Plan]) -> Result<()> {
+    let options = &setup.options;
+    let mut kinds = vec![Kind::DeadHost];
+    for kind in plans.iter().filter_map(|plan| plan.fault_kind()) {
+        if !kinds.contains(&kind) {
+            kinds.push(kind);
+        }
     }
+    kinds.into_iter().try_for_each(|kind| setup.rehearse(options.on_targets(options.fault(kind)), false).map(drop))
+}
 
-    pub(super) fn member(&self, name: &str) -> Result<EtcdMember<'_>> {
-        let Member { node, .. } =
-            self.members.iter().find(|member| member.node.name == name).context("unknown member")?;
-        Ok(EtcdMember {
-            cluster: &self.checked,
-            node,
-            observer: self.observer.as_ref(),
-            timeout: REQUEST_TIMEOUT,
-            may_log_in: self.is_private(),
+impl Job {
+    /// Runs its rounds in order, beside the health checks. Their positions in `all_plans` number the steps.
+    fn run(&self, stage: &Stage, all_plans: &[&'static Plan]) -> Result<()> {
+        let health = HealthLog::default();
+        let census = CensusLog::default();
+        let finished = CancelToken::new();
+        thread::scope(|scope| {
+            let _stop_watching = finished.cancel_on_drop();
+            start_in(scope, || watch_health(&self.etcd, &health, &finished))?;
+            start_in(scope, || take_censuses(&self.etcd, &health, &census, &finished))?;
+
+            let mut rounds = EtcdRounds::new(&self.options, &self.etcd, &health, &census);
+            self.run_without_fault(stage, &mut rounds);
+            for (number, &plan) in (2..).zip(all_plans) {
+                if self.options.plans.iter().any(|own| own.name == plan.name) {
+                    stage.run_turns(number, |step| {
+                        let end =
+                            stage.run_step(&self.setup, plan.name, step, |context| rounds.run(Some(plan), context));
+                        self.name_in_error(stage, end)
+                    });
+                }
+            }
+            rounds.end()
         })
     }
 
-    /// Ends the members' side of connections that the service has ended. A fault may have dropped the close, and the
-    /// member would then count their watches until its next keepalive.
-    pub(super) fn drop_connections(&self, members: &[String], ended: &[Ends]) -> Result<()> {
-        members.iter().try_for_each(|member| abort_connections(&self.checked.target(member)?.ns, ended))
-    }
-
-    /// Fails if the round cannot be applied to this cluster.
-    pub(super) fn check_needs(&self, plan: &Plan) -> Result<()> {
-        let size = self.members.len();
-        let needed = plan.min_members();
-        ensure!(size >= needed, "this round needs {needed} members, but the cluster has {size}");
-        for need in plan.needs() {
-            match need {
-                Need::Access => ensure!(
-                    self.members.iter().all(|member| member.node.location.is_some()),
-                    "drill has no access to the members; describe them in a nodes file, and use --nodes"
-                ),
-                Need::Verb(verb) => _ = self.actions(verb, &self.names())?,
-                Need::PrivateLab => _ = History::of(self)?,
-            }
+    /// This is step 1 in the first job, and 1.2, 1.3 in the others.
+    fn run_without_fault(&self, stage: &Stage, rounds: &mut EtcdRounds) {
+        let title = self.number.map_or(NO_FAULT.into(), |job| format!("{NO_FAULT} (job {job})"));
+        let step = step_id(1, self.number.unwrap_or(1));
+        let end = stage.run_step(&self.setup, &title, step, |context| rounds.run(None, context));
+        let mut end = self.name_in_error(stage, end);
+        if self.number.is_some() {
+            end.error = end.error.map(advise_on_shared_files);
         }
-        Ok(())
+        stage.add(end);
     }
 
-    /// Fails if one of these rounds needs a program that is not installed.
-    pub(crate) fn check_tools(&self, plans: &[&Plan]) -> Result<()> {
-        if self.is_private() && plans.iter().any(|plan| plan.end.contains(&Step::Restore)) {
-            History::of(self)?.backup().context("cannot run the round restore")?;
+    fn name_in_error(&self, stage: &Stage, mut end: StepEnd) -> StepEnd {
+        if let Some(job) = self.number
+            && !stage.cancel.is_cancelled()
+            && let Some(error) = end.error.take()
+        {
+            // The drill's last line has only one job's error, and waits for the turns of the others.
+            stage.record.note(format!("stopping after the running rounds, because job {job} had an error: {error:#}"));
+            end.error = Some(error.context(format!("job {job}")));
         }
-        Ok(())
-    }
-
-    pub(super) fn has_v2_client(&self) -> bool {
-        self.has_v2_client.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn is_lab_with_auth(&self) -> bool {
-        self.lab.as_ref().is_some_and(|lab| lab.client_port.has_auth)
-    }
-
-    /// The actions that apply `verb` to these members.
-    pub(super) fn actions(&self, verb: Verb, names: &[String]) -> Result<Vec<CleanupAction>> {
-        let mut actions = Vec::new();
-        for name in names {
-            let node = self.member(name)?.node;
-            let Some(action) = CleanupAction::on_node(node, verb, |command| self.script(node, command))? else {
-                let verb = verb.name();
-                bail!("node {name} has no {verb} command; set nodes.{name}.commands.{verb}");
-            };
-            actions.push(action);
-        }
-        Ok(actions)
-    }
-
-    fn script(&self, node: &Node, command: &str) -> Result<Script> {
-        let env = node_variables(&self.checked, node)?;
-        let via = node.via().cloned();
-        Ok(Script {
-            command: command.to_owned(),
-            env,
-            directory: node.directory.clone(),
-            via,
-            as_caller: node.as_caller,
-        })
-    }
-
-    /// Whether this is the private cluster, which has no other clients and ends with the drill.
-    pub(super) fn is_private(&self) -> bool {
-        self.lab.is_some()
+        end
     }
 }
 
-impl Member {
-    fn new(node: Node) -> Result<Self> {
-        if let Some(error) = node.listing.as_ref().and_then(|listing| listing.error.as_ref()) {
-            bail!("cannot reach the etcd member {}: {error}", node.name);
-        }
-        let mut addresses = node.client_addresses();
-        if let Some(port) = addresses.first().map(SocketAddr::port) {
-            addresses.extend(node.addresses.iter().map(|address| SocketAddr::new(*address, port)));
-        }
-        let endpoints = ClientEndpoints::new(&addresses)
-            .with_context(|| format!("the etcd member {} has no client address", node.name))?;
-        Ok(Self { node, endpoints })
+fn advise_on_shared_files(error: Error) -> Error {
+    if is_of::<Usage>(&error) || is_of::<Missing>(&error) {
+        return error;
     }
+    anyhow!("{error:#}; {SHARED_FILES_ADVICE}")
 }

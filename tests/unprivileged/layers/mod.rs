@@ -34,7 +34,10 @@ const LAYERS: [(&str, &[&str]); 24] = [
         "scenario",
         &["cleanup", "cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record", "recorded_run", "session"],
     ),
-    ("drill", &["cleanup", "cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record", "recorded_run"]),
+    (
+        "drill",
+        &["cleanup", "cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record", "recorded_run", "render"],
+    ),
     (
         "cli",
         &[

@@ -9,19 +9,17 @@ use std::sync::Arc;
 use anyhow::{Result, bail};
 use nix::unistd::geteuid;
 
-use super::etcd_report::EtcdSummary;
-use super::report::Report;
 use super::run_and_report;
 use crate::cleanup::work::WorkDirectory;
 use crate::cli::args::{DrillArgs, TlsArgs};
-use crate::cli::commands::run::cancel_on_signals;
 use crate::cli::commands::run::dry_run::{self, Heading};
+use crate::cli::commands::run::{cancel_on_signals, shell_command};
 use crate::cli::selection::Selection;
 use crate::cli::{child, out, privileges, sudo_drill};
 use crate::cluster::{Cluster, TlsFiles};
 use crate::drill::{
-    self, ContainerCommand, DRILL_NAME, Drill, DrillKind, EngineName, Etcd, EtcdOptions, Judge, LabConditions,
-    PairLabs, Placement, Plan, RequestNamespace, Setup,
+    ContainerCommand, DRILL_NAME, Drill, EngineName, Etcd, EtcdDrill, EtcdOptions, Judge, Launch, LeadersDrill,
+    Options, PairOptions, Placement, Plan, RequestNamespace, check_space_for_labs,
 };
 use crate::error::Usage;
 use crate::fault::ProgramScope;
@@ -31,7 +29,6 @@ use crate::lab;
 use crate::linux::process::privilege::Privilege;
 use crate::linux::remedy;
 use crate::linux::rights::{Capability, Rights, has_no_new_privs};
-use crate::linux::thread::at_once;
 use crate::ops::{Credentials, Executor, TargetSelector, Targets};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,42 +39,27 @@ enum Source<'a> {
     Nodes,
 }
 
-pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, json: bool) -> Result<ExitCode> {
-    let source = choose_source(selection, args, &drill)?;
+pub(super) fn run(selection: &Selection, args: &DrillArgs, mut options: Options, json: bool) -> Result<ExitCode> {
+    let source = choose_source(selection, args, &options)?;
     args.lab.check()?;
     let plans = args.plans(source == Source::PrivateLab)?;
-    let pair = args.pair_options()?;
-    let container = find_container(args, &drill, source, &plans)?;
+    let pair = args.pair_options(shell_command(&args.command)?)?;
+    let container = find_container(args, &options, source, &plans)?;
     let conditions = args.lab_conditions();
     if source == Source::PrivateLab {
-        drill.selectors.push(TargetSelector::Node(conditions.service_node()));
+        options.selectors.push(TargetSelector::Node(conditions.service_node()));
     }
-    place_service(&mut drill)?;
-    // The first kind defines which traffic drill observes.
-    drill.kinds = [DrillKind::DeadHost].into_iter().chain(plans.iter().filter_map(|plan| plan.fault_kind())).collect();
-    if drill.command.is_none()
-        && let Some(plan) = plans.iter().find(|plan| plan.starts_service())
-    {
-        bail!(Usage(format!("{} starts the service, so it needs a COMMAND", plan.name)));
-    }
-    let mut options = EtcdOptions {
-        plans,
-        pair,
-        setup: args.setup.clone(),
-        always: args.always.clone(),
-        when_alone: args.when_alone.clone(),
-        container: None,
-        job: 1,
-    };
-    drill.etcd = Some(options.clone());
-    drill.check(&selection.cluster).map_err(Usage)?;
-    let mut privilege = child::privilege(args.user.as_deref(), args.privileged)?;
+    place_service(&mut options)?;
+    let etcd = EtcdOptions { plans, always: args.always.clone(), when_alone: args.when_alone.clone() };
+    check(&options, &etcd).map_err(Usage)?;
+    let privilege = child::privilege(args.user.as_deref(), args.privileged)?;
+    let pair_rounds = pair.as_ref().map_or_default(PairOptions::round_names);
     if args.dry_run {
         let heading = Heading { title: DRILL_NAME, name: DRILL_NAME, seed: 0, nodes: &selection.cluster.names() };
-        return dry_run::print(&heading, &drill::list_etcd_rounds(&drill)?, json);
+        return dry_run::print(&heading, &etcd.list_rounds(&options, &pair_rounds)?, json);
     }
 
-    if let Some(purpose) = need_for_root(args, &drill, source, container.as_ref())
+    if let Some(purpose) = need_for_root(args, &options, source, container.as_ref())
         && !Rights::read()?.has(Capability::SysAdmin)
     {
         if !geteuid().is_root() && !has_no_new_privs() {
@@ -87,60 +69,64 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut drill: Drill, jso
         bail!(remedy::denied(format!("--etcd needs {needed} for {purpose}"), Capability::SysAdmin));
     }
 
+    let mut launch = Launch { privilege, container: None };
     if let Some(container) = container {
         // Root's Podman needs its capabilities, and access to root's Docker is worth as much.
-        if privilege.user().is_none() && geteuid().is_root() {
-            privilege = Privilege::Kept;
+        if launch.privilege.user().is_none() && geteuid().is_root() {
+            launch.privilege = Privilege::Kept;
         }
-        options.container = Some(container.connect(privilege.user())?);
-        drill.etcd = Some(options.clone());
+        launch.container = Some(container.connect(launch.privilege.user())?);
     }
-    if drill.jobs > 1 && !args.lab.forward.is_empty() {
+    if options.jobs > 1 && !args.lab.forward.is_empty() {
         out::note("all jobs share the servers of --forward; use $PLAYDEAD_JOB to give each its own database");
     }
 
     // A signal must not end this process before it has removed the lab.
     let cancel = cancel_on_signals()?;
-    let jobs = drill.split();
-    let mut summary = EtcdSummary { version: None, members: LabConditions::member_names(), options };
+    let mut version = None;
     if source == Source::PrivateLab {
         out::notes(&lab::remove_abandoned(WorkDirectory::of_command));
-        summary.version = conditions.etcd_version()?;
-        drill::check_space_for_labs(jobs.len().max(drill.jobs.min(drill.pair_rounds().len())))?;
+        version = conditions.etcd_version()?;
+        check_space_for_labs(options.jobs.min(etcd.plans.len().max(pair_rounds.len())))?;
     }
-    let tasks = jobs.iter().map(|job| move || connect(selection, args, job, source));
-    let clusters = at_once(tasks.collect()).into_iter().collect::<Result<Vec<_>>>()?;
-    if let Some((etcd, _)) = clusters.first() {
-        etcd.check_tools(drill.etcd_plans())?;
-        summary.members = etcd.names();
-    }
+    let with_one_copy =
+        EtcdDrill::new(options, etcd, &launch, version, |options| connect(selection, args, options, source))?;
+    let drill = match pair {
+        Some(pair) => Drill::Leaders(LeadersDrill { with_one_copy, pair, conditions, launch }),
+        None => Drill::Etcd(with_one_copy),
+    };
+    run_and_report(drill, args, &cancel, json)
+}
 
-    let mut setups = Vec::new();
-    for (job, (etcd, executor)) in jobs.into_iter().zip(clusters) {
-        let setup = Setup::on_etcd(job, executor, etcd, privilege.clone())?;
-        drill::check(&setup, false)?;
-        setups.push(setup);
+fn check(options: &Options, etcd: &EtcdOptions) -> Result<(), String> {
+    if options.command.is_none()
+        && let Some(plan) = etcd.plans.iter().find(|plan| plan.starts_service())
+    {
+        return Err(format!("{} starts the service, so it needs a COMMAND", plan.name));
     }
-    let pair_labs = PairLabs { conditions, privilege };
-    let report = Report { drill, out: args.out.clone(), etcd: Some(summary) };
-    run_and_report(report, setups, Some(&pair_labs), &cancel, json)
+    options.check()?;
+    let has_check = etcd.always.is_some() || etcd.when_alone.is_some();
+    if has_check && etcd.plans.is_empty() && !options.gate.has_kinds {
+        return Err("--always and --when-alone run only in the rounds with one copy; add --request".into());
+    }
+    Ok(())
 }
 
 fn find_container(
     args: &DrillArgs,
-    drill: &Drill,
+    options: &Options,
     source: Source,
     plans: &[&Plan],
 ) -> Result<Option<ContainerCommand>> {
     let command: Vec<_> = args.command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let placement = Placement {
         has_private_lab: source == Source::PrivateLab,
-        has_target: !drill.selectors.is_empty(),
-        jobs: drill.jobs,
+        has_target: !options.selectors.is_empty(),
+        jobs: options.jobs,
         copies: if args.pair.leads.is_some() { 2 } else { 1 },
         is_judged_by_stream: !plans.is_empty()
-            && matches!(drill.judge, None | Some(Judge::Lines))
-            && drill.patterns.ok.is_none(),
+            && matches!(options.judge, None | Some(Judge::Lines))
+            && options.patterns.ok.is_none(),
     };
     ContainerCommand::find(&command, args.engine, placement)
 }
@@ -148,21 +134,21 @@ fn find_container(
 /// The part of this drill that a root session cannot provide, if any.
 fn need_for_root(
     args: &DrillArgs,
-    drill: &Drill,
+    options: &Options,
     source: Source,
     container: Option<&ContainerCommand>,
 ) -> Option<&'static str> {
     match source {
         Source::PrivateLab => Some("a private cluster"),
         Source::Nodes => Some("a nodes file"),
-        Source::Url(_) if !drill.selectors.is_empty() => Some("a target"),
+        Source::Url(_) if !options.selectors.is_empty() => Some("a target"),
         Source::Url(_) if args.privileged || args.user.is_some() => Some("--user or --privileged"),
         Source::Url(_) if container.is_some_and(|container| container.engine == EngineName::Docker) => Some("Docker"),
         Source::Url(_) => None,
     }
 }
 
-fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, drill: &Drill) -> Result<Source<'a>, Usage> {
+fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, options: &Options) -> Result<Source<'a>, Usage> {
     let has_nodes = selection.file.as_ref().is_some_and(|file| !file.is_found);
     let source = match (args.etcd.as_ref().and_then(Option::as_deref), has_nodes) {
         (Some(_), true) => return Err(Usage("name the cluster with either a URL or --nodes, not both".into())),
@@ -181,12 +167,12 @@ fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, drill: &Drill) 
             "--leads runs its copies in a private cluster, so it cannot be used with a URL or --nodes".into(),
         ));
     }
-    if source != Source::PrivateLab && drill.jobs > 1 {
+    if source != Source::PrivateLab && options.jobs > 1 {
         return Err(Usage(
             "--jobs needs a private cluster for each job, so it cannot be used with a URL or --nodes".into(),
         ));
     }
-    if source == Source::PrivateLab && (drill.command.is_none() || !drill.selectors.is_empty()) {
+    if source == Source::PrivateLab && (options.command.is_none() || !options.selectors.is_empty()) {
         return Err(Usage(
             "plain --etcd starts COMMAND in a private cluster, and takes no target; for a running service or another \
              namespace, name the cluster with --etcd=etcd://HOST:2379 or --nodes FILE"
@@ -198,18 +184,18 @@ fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, drill: &Drill) 
 
 /// Faults must spare the checks. So they are limited to the service's scope, and the checks run beside it. Or they
 /// affect the whole target, and the checks run outside.
-fn place_service(drill: &mut Drill) -> Result<(), Usage> {
-    if drill.selectors.len() > 1 {
+fn place_service(options: &mut Options) -> Result<(), Usage> {
+    if options.selectors.len() > 1 {
         return Err(Usage("--etcd tests one service, so it takes at most one target".into()));
     }
 
-    let has_target = !drill.selectors.is_empty();
-    match (&drill.command, &drill.request.scope) {
-        (Some(_), None) => drill.request.scope = Some(ProgramScope::Command(ProcessId::own())),
+    let has_target = !options.selectors.is_empty();
+    match (&options.command, &options.request.scope) {
+        (Some(_), None) => options.request.scope = Some(ProgramScope::Command(ProcessId::own())),
         (Some(_), Some(ProgramScope::Pid(_) | ProgramScope::Unit(_))) => {
             return Err(Usage("--scope names a service that is already running; remove either it or COMMAND".into()));
         }
-        (None, None) if !has_target || drill.is_inside => {
+        (None, None) if !has_target || options.is_inside => {
             let container = if has_target { "" } else { ", --container NAME" };
             return Err(Usage(format!(
                 "name the service with --scope unit:NAME, --scope pid:PID{container} or -- COMMAND"
@@ -217,19 +203,19 @@ fn place_service(drill: &mut Drill) -> Result<(), Usage> {
         }
         _ => {}
     }
-    drill.is_inside = has_target && drill.request.scope.is_some();
+    options.is_inside = has_target && options.request.scope.is_some();
     Ok(())
 }
 
-fn connect(selection: &Selection, args: &DrillArgs, drill: &Drill, source: Source) -> Result<(Etcd, Executor)> {
+fn connect(selection: &Selection, args: &DrillArgs, options: &Options, source: Source) -> Result<(Etcd, Executor)> {
     let cluster = &selection.cluster;
     let (mut etcd, cluster) = match source {
         Source::PrivateLab => Etcd::in_private_lab(&args.lab_conditions())?,
-        Source::Url(contact) => (Etcd::at_url(contact, &request_namespace(cluster, drill)?)?, Arc::clone(cluster)),
+        Source::Url(contact) => (Etcd::at_url(contact, &request_namespace(cluster, options)?)?, Arc::clone(cluster)),
         Source::Nodes => {
             // etcdctl's variables alone may describe another cluster than the nodes.
             let tls_files = if args.tls == TlsArgs::default() { TlsFiles::default() } else { args.tls.files() };
-            (Etcd::of_nodes(cluster, &tls_files, &request_namespace(cluster, drill)?)?, Arc::clone(cluster))
+            (Etcd::of_nodes(cluster, &tls_files, &request_namespace(cluster, options)?)?, Arc::clone(cluster))
         }
     };
     if args.kinds.is_empty() {
@@ -238,10 +224,10 @@ fn connect(selection: &Selection, args: &DrillArgs, drill: &Drill, source: Sourc
     Ok((etcd, privileges::for_rules(&cluster, false, Credentials::default())?))
 }
 
-fn request_namespace(cluster: &Cluster, drill: &Drill) -> Result<RequestNamespace> {
-    let target = Targets::open(cluster, &drill.selectors)?.into_single("drill")?;
-    if drill.is_inside {
+fn request_namespace(cluster: &Cluster, options: &Options) -> Result<RequestNamespace> {
+    let target = Targets::open(cluster, &options.selectors)?.into_single("drill")?;
+    if options.is_inside {
         return Ok(RequestNamespace { target, has_service: true });
     }
-    Ok(RequestNamespace { target: NetnsSelector::Here.open()?, has_service: drill.selectors.is_empty() })
+    Ok(RequestNamespace { target: NetnsSelector::Here.open()?, has_service: options.selectors.is_empty() })
 }

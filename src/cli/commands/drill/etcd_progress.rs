@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::drill::{Drill, PairFailure, Plan, Victims};
+use crate::drill::{Drill, PairPlan, Plan, Victims};
 use crate::record::RoundReport;
 
 /// The duration of a round with two copies and a TTL of 10 s.
@@ -42,13 +42,18 @@ impl JobProgress {
 
 impl EtcdProgress {
     pub(super) fn new(drill: &Drill) -> Option<Self> {
-        drill.etcd.as_ref()?;
+        let (drill, pair_rounds) = match drill {
+            Drill::Peer(_) => return None,
+            Drill::Etcd(drill) => (drill, 0),
+            Drill::Leaders(drill) => (&drill.with_one_copy, drill.pair.plans.len()),
+        };
+        let options = &drill.options;
         Some(Self {
-            jobs: drill.split().iter().map(|job| JobProgress::new(job.etcd_plans())).collect(),
-            turn: drill.down + drill.settle * 4,
-            final_watch: drill.limits.for_gaps(),
+            jobs: drill.plans_by_job().map(JobProgress::new).collect(),
+            turn: options.down + options.settle * 4,
+            final_watch: options.limits.for_gaps(),
             members_in_use: 1,
-            pairs: PairProgress { total: drill.pair_rounds().len(), started: 0, jobs: drill.jobs },
+            pairs: PairProgress { total: pair_rounds, started: 0, jobs: options.jobs },
         })
     }
 
@@ -58,7 +63,7 @@ impl EtcdProgress {
 
     /// Returns the title of a step that starts now. Step 1 has no fault, and step 2.3 is the third turn of the first round.
     pub(super) fn begin(&mut self, step: &str, name: &str) -> String {
-        if PairFailure::named(name).is_some() {
+        if PairPlan::named(name).is_some() {
             let is_first_turn = !step.contains('.');
             self.pairs.started += usize::from(is_first_turn);
             return format!("[{}] {name}", self.count());

@@ -1,4 +1,4 @@
-//! Builds a drill from its options, and supplies the limits that they leave out.
+//! Reads the options that all drills have, and supplies the limits that the user leaves out.
 
 use std::time::Duration;
 
@@ -8,22 +8,20 @@ use crate::cli::args::DrillArgs;
 use crate::cli::child;
 use crate::cli::commands::run::shell_command;
 use crate::cli::selection::Selection;
-use crate::drill::{Drill, DrillKind, Gate, Judge, Limits, Patterns, Request, Service};
+use crate::drill::{DrillKind, Gate, Judge, Limits, Options, Patterns, Request, Service};
 use crate::error::Usage;
 
-pub(super) const DEFAULT_LIMIT: Duration = Duration::from_secs(15);
+const DEFAULT_LIMIT: Duration = Duration::from_secs(15);
 /// By default, a fault lasts this much longer than its limits.
 const DOWN_BEYOND_LIMIT: Duration = Duration::from_secs(5);
 /// A drill of one peer needs this long to tell a slow stream from an idle connection, whatever its limits.
 const MIN_DEFAULT_DOWN: Duration = Duration::from_secs(10);
-const DEFAULT_DELAY: Duration = Duration::from_millis(500);
 const DEFAULT_EVERY: Duration = Duration::from_millis(200);
 const DEFAULT_SETTLE: Duration = Duration::from_secs(1);
 const ETCD_SETTLE: Duration = Duration::from_secs(2);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The rounds of `--etcd` depend on its cluster, so they are added later.
-pub(super) fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
+pub(super) fn common(selection: &Selection, args: &DrillArgs) -> Result<Options> {
     child::check_program(&args.command)?;
     let has_etcd = args.etcd.is_some();
     let kinds = if has_etcd { Vec::new() } else { args.peer_kinds()? };
@@ -34,19 +32,17 @@ pub(super) fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
     let request = args.fault_request();
     let selectors = if has_etcd { selection.selectors.clone() } else { selection.fault_selectors(&request.peers)? };
     let (limits, down) = limits_and_down(args);
-    Ok(Drill {
-        etcd: None,
+    Ok(Options {
         command: (!args.command.is_empty()).then(|| shell_command(&args.command)).transpose()?,
         service: service(args),
+        setup: args.setup.clone(),
         jobs: args.jobs(),
         is_inside: args.inside,
         judge: args.request.as_ref().map_or(args.judge, |_| Some(Judge::Requests)),
         patterns: Patterns { ok: args.ok.clone(), error: args.error.clone() },
         selectors,
         request,
-        kinds,
         down,
-        delay: args.delay.unwrap_or(DEFAULT_DELAY),
         settle: args.settle.unwrap_or(if has_etcd { ETCD_SETTLE } else { DEFAULT_SETTLE }),
         limits,
         gate: Gate {

@@ -1,0 +1,93 @@
+//! Repeats `--leads` for one copy.
+//!
+//! etcd never names two leaders, so a check that asks etcd would pass every service. Two runs are therefore observed,
+//! and end the drill if they contact a member: the first, and the one after the first yes.
+//! Observing every run would be too slow.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+use super::copy::{ServiceCopy, launcher_on};
+use crate::drill::lab::ServiceHost;
+use crate::drill::leaders::judge::Answer;
+use crate::drill::service::{CheckRun, Launcher, Log, RepeatedCommand};
+use crate::drill::stage::RoundContext;
+use crate::linux::thread::{lock, on_own_thread};
+
+const INTERVAL: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) struct LeadsCheck {
+    command: RepeatedCommand,
+    launcher: Launcher,
+    log: Arc<Mutex<Log>>,
+    /// The last answer. The transcript has only the changes.
+    last_answer: Option<Answer>,
+    has_said_yes: bool,
+}
+
+impl LeadsCheck {
+    pub(crate) fn new(context: &RoundContext, command: &str, host: &ServiceHost, copy: &ServiceCopy) -> Result<Self> {
+        let options = copy.container_options();
+        let mut launcher = on_own_thread("check", || launcher_on(context, host, options))?;
+        launcher.observes_checks = true;
+        let mut command = RepeatedCommand::new(command, INTERVAL, TIMEOUT);
+        command.start_at(Instant::now());
+        Ok(Self { command, launcher, log: Arc::clone(&copy.log), last_answer: None, has_said_yes: false })
+    }
+
+    pub(crate) fn start_if_due(&mut self) -> Result<()> {
+        if self.command.is_due() {
+            self.command.spawn(&mut self.launcher, |_, _, _| {})?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn take_ended_run(&mut self) -> Result<Option<CheckRun>> {
+        let Some(run) = self.command.take_ended_run(&self.launcher)? else { return Ok(None) };
+        self.write_change(&run);
+
+        if self.launcher.observes_checks {
+            self.refuse_use_of_etcd()?;
+        }
+        let is_first_yes = run.answer() == Answer::Yes && !self.has_said_yes;
+        self.has_said_yes |= is_first_yes;
+        self.launcher.observes_checks = is_first_yes;
+        Ok(Some(run))
+    }
+
+    fn refuse_use_of_etcd(&mut self) -> Result<()> {
+        let exchanges = self.launcher.observer.sample()?.exchanges;
+        ensure!(
+            !exchanges.iter().any(|exchange| exchange.is_peer),
+            "--leads contacts etcd, which never names two leaders, so every service would pass; use a check that asks \
+             the copy itself or tries the leader's work"
+        );
+        Ok(())
+    }
+
+    fn write_change(&mut self, run: &CheckRun) {
+        if self.last_answer.replace(run.answer()) == Some(run.answer()) {
+            return;
+        }
+        let word = match run.answer() {
+            Answer::Yes => "yes",
+            Answer::No => "no",
+            Answer::Timeout => "no answer",
+        };
+        let details = run.failure.as_ref().map(|failure| format!(" ({failure})")).unwrap_or_default();
+        lock(&self.log).write("--leads", &format!("{word}{details}"));
+    }
+}
+
+impl CheckRun {
+    pub(crate) fn answer(&self) -> Answer {
+        match self.failure {
+            None => Answer::Yes,
+            Some(_) if self.has_timed_out => Answer::Timeout,
+            Some(_) => Answer::No,
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Runs one round of `--leads`.
+//!
+//! The round's thread runs the steps and restarts a copy that exits. Each copy's `--leads` has a thread of its own, so
+//! that a slow step cannot delay a check. All of them write to one [`PairRecording`], which is all that the judge sees.
+//!
+//! `start` brings up the pair, `steps` and `no_quorum` have the failures, and `waits` what the steps wait for.
+
+mod copy;
+mod journal;
+mod leads;
+mod no_quorum;
+mod start;
+mod steps;
+mod waits;
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+
+use self::copy::ServiceCopy;
+use self::journal::Journal;
+use self::leads::LeadsCheck;
+pub(super) use self::no_quorum::TestedMembers;
+use super::PairOptions;
+use super::judge::{CopyRecording, PairRecording, Span};
+use super::plan::PairPlan;
+use crate::cleanup::cancel::CancelToken;
+use crate::drill::lab::Etcd;
+use crate::drill::service::Log;
+use crate::drill::stage::RoundContext;
+use crate::linux::thread::start_in;
+use crate::record::outcome::Note;
+use crate::record::{CopySpans, Event, RoundReport};
+
+struct PairRound<'a> {
+    context: &'a RoundContext<'a>,
+    etcd: &'a Etcd,
+    options: &'a PairOptions,
+    tested: &'a TestedMembers,
+    journal: &'a Journal,
+    copies: &'a mut [ServiceCopy],
+    /// When to start each copy that has exited by itself.
+    restarts: [Option<Instant>; 2],
+    /// Has the transcript that both copies share.
+    log: Log,
+}
+
+/// Returns an error if the pair does not work without a fault.
+pub(super) fn run(
+    plan: &'static PairPlan,
+    options: &PairOptions,
+    etcd: &Etcd,
+    tested: &TestedMembers,
+    context: &RoundContext,
+) -> Result<RoundReport> {
+    let log = Log::of_pair()?;
+
+    let mut recording =
+        PairRecording { failure: plan, limit: context.setup.options.limits.for_gaps(), ..PairRecording::default() };
+    let mut copies = Vec::new();
+    let mut checks = Vec::new();
+    for (index, host) in etcd.service_hosts().iter().enumerate() {
+        let copy = ServiceCopy::prepare(context, options, etcd, host, &log)?;
+        checks.push(LeadsCheck::new(context, &options.leads, host, &copy)?);
+        copies.push(copy);
+        recording.copies[index] = CopyRecording::new(host.name.clone());
+    }
+
+    let journal = &Journal::new(log.start, recording);
+    let mut round =
+        PairRound { context, etcd, options, tested, journal, copies: &mut copies, restarts: [None; 2], log };
+    let finished = &CancelToken::new();
+    let result = thread::scope(|scope| {
+        let _stop_checks = finished.cancel_on_drop();
+        for (index, check) in checks.into_iter().enumerate() {
+            start_in(scope, move || journal.record_checks(index, check, finished))?;
+        }
+        round.start_pair()?;
+        round.run_steps(plan)
+    });
+
+    let recording = journal.lock().clone();
+    let output = round.record(&recording);
+    result?;
+    context.save_recording(plan.name, &recording)?;
+    Ok(round.add_output(recording.judge(), output))
+}
+
+impl PairRound<'_> {
+    fn phase(&mut self, text: &str) {
+        self.log.write("playdead", text);
+        self.context.record.add(Event::Phase { text: text.to_owned() });
+    }
+
+    fn name(&self, copy: usize) -> String {
+        self.copies[copy].name.clone()
+    }
+
+    /// Returns the name of the file with the output of both copies.
+    fn record(&self, recording: &PairRecording) -> String {
+        let RoundContext { record, step, .. } = self.context;
+        let mut copies = Vec::new();
+        for copy in &recording.copies {
+            copies.push(CopySpans { name: copy.name.clone(), leads: self.in_record_time(&copy.leading_spans()) });
+        }
+
+        let output = record.output(step, &self.log.transcript);
+        record.add(Event::Client {
+            begin_ms: record.ms(self.log.start),
+            successes: Vec::new(),
+            errors: Vec::new(),
+            // Beside the strips of both copies, a cut-off leader's time would not look like a gap.
+            gaps: self.in_record_time(&recording.vacancies()),
+            marks: Vec::new(),
+            copies,
+            output: output.clone(),
+        });
+        output
+    }
+
+    fn in_record_time(&self, spans: &[Span]) -> Vec<[f64; 2]> {
+        let ms = |time: Duration| self.context.record.ms(self.log.start + time);
+        spans.iter().map(|span| [ms(span.start), ms(span.end)]).collect()
+    }
+
+    fn add_output(&self, mut report: RoundReport, output: String) -> RoundReport {
+        let has_passed = report.reasons.is_empty();
+        let details = report.etcd.get_or_insert_default();
+        details.log = self.context.record.is_saved().then_some(output);
+        for copy in self.copies.iter().filter(|copy| copy.has_left_processes) {
+            details.notes.push(Note::LeftProcesses(copy.name.clone()));
+        }
+        if let Some(pair) = &mut details.pair
+            && !has_passed
+        {
+            for (reported, copy) in pair.copies.iter_mut().zip(&*self.copies) {
+                reported.last_messages = copy.log().last_messages();
+            }
+        }
+        report
+    }
+}

@@ -1,0 +1,33 @@
+//! Starts, watches, freezes and ends the user's commands and containers. It knows neither rounds nor verdicts.
+
+mod checks;
+mod client;
+mod container;
+mod exec;
+mod http;
+mod log;
+mod messages;
+mod output;
+mod process;
+mod repeat;
+mod requests;
+mod resources;
+mod running;
+mod setup;
+mod tls_variables;
+mod watched;
+
+pub(super) use self::checks::Check;
+pub(super) use self::client::Client;
+pub(crate) use self::container::{ContainerCommand, EngineName, Placement};
+pub(super) use self::container::{OPTIONS_VARIABLE, OPTIONS_WITHOUT_ENGINE};
+pub(super) use self::log::Log;
+pub(super) use self::messages::Messages;
+pub(super) use self::process::{Launcher, Party};
+pub(super) use self::repeat::{CheckRun, RepeatedCommand};
+pub(super) use self::requests::Overlap;
+pub(super) use self::resources::ResourceUse;
+pub(super) use self::running::{NotStopped, RunningService};
+pub(super) use self::setup::SHARED_SUBDIRECTORY;
+pub(crate) use self::setup::{Launch, Setup};
+pub(super) use self::watched::WatchedService;

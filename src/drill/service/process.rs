@@ -1,0 +1,208 @@
+//! Starts the client, a request command or a check, and reads its lines.
+
+use std::collections::BTreeMap;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::fchown;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+
+use super::container::OPTIONS_VARIABLE;
+use super::log::{Log, Printed, message};
+use super::output;
+use super::setup::Setup;
+use super::tls_variables::TlsVariables;
+use crate::cleanup::cancel::CancelToken;
+use crate::cleanup::guard::{Guard, Script};
+use crate::cleanup::job::Job;
+use crate::drill::lab::ETCDCTL_ENDPOINTS;
+use crate::drill::options::{Patterns, Stream};
+use crate::error::Missing;
+use crate::id::ProcessId;
+use crate::lab;
+use crate::linux::container::launch::is_pointer_to_help;
+use crate::linux::netns::NetNs;
+use crate::linux::process::privilege::Privilege;
+use crate::linux::process::pty;
+use crate::linux::thread::{lock, start};
+use crate::ops::ObserverHandle;
+
+const SETUP_POLL_INTERVAL: Duration = Duration::from_millis(40);
+
+pub(crate) struct Launcher {
+    /// Has the environment and the directory of every command.
+    pub(crate) template: Script,
+    pub(crate) privilege: Privilege,
+    pub(crate) guard: Guard,
+    pub(crate) patterns: Patterns,
+    /// The client's namespace. `None` means playdead's own.
+    pub(crate) namespace: Option<Arc<NetNs>>,
+    pub(crate) observer: ObserverHandle,
+    /// With `--etcd`, the endpoints that a new check gets.
+    pub(crate) healthy_endpoints: Option<String>,
+    /// Whether a new check runs in the observer's cgroup, as the client does.
+    pub(crate) observes_checks: bool,
+    pub(crate) tls_variables: Arc<Mutex<TlsVariables>>,
+    /// The value of [`OPTIONS_VARIABLE`] for each party.
+    pub(crate) container_options: BTreeMap<Party, String>,
+}
+
+/// Whose traffic a command causes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Party {
+    Client,
+    /// With `--etcd`, a check is outside the client's scope, so that it neither meets a scoped fault nor counts as its
+    /// hit. The exception is [`Launcher::observes_checks`].
+    Check,
+}
+
+/// Dropping it kills its process group.
+pub(crate) struct Process {
+    job: Job,
+    reader: JoinHandle<()>,
+    stop_reading: Arc<AtomicBool>,
+    printed: Arc<Mutex<Printed>>,
+}
+
+impl Launcher {
+    /// Starts commands in playdead's own namespace, without patterns, TLS variables or container options.
+    pub(crate) fn new(setup: &Setup, guard: &Guard, observer: ObserverHandle) -> Self {
+        Self {
+            template: setup.template.clone(),
+            privilege: setup.privilege.clone(),
+            guard: guard.clone(),
+            patterns: Patterns::default(),
+            namespace: None,
+            observer,
+            healthy_endpoints: setup.etcd.as_ref().map(|etcd| etcd.endpoints_without(&[])),
+            observes_checks: setup.etcd.is_none(),
+            tls_variables: Arc::default(),
+            container_options: BTreeMap::new(),
+        }
+    }
+
+    /// Runs the command of `--setup` as a check.
+    pub(crate) fn set_up(
+        &mut self,
+        command: &str,
+        timeout: Duration,
+        log: &Arc<Mutex<Log>>,
+        cancel: &CancelToken,
+    ) -> Result<()> {
+        let transcript = Arc::clone(log);
+        let on_line = move |_, line: &str, _| lock(&transcript).write("--setup output", line);
+        let mut process = self.spawn(command, Party::Check, on_line)?;
+        let code = loop {
+            if let Some(code) = process.exit()? {
+                break code;
+            }
+            ensure!(process.started().elapsed() < timeout, "--setup did not end within {timeout:?} (--timeout)");
+            ensure!(cancel.sleep(SETUP_POLL_INTERVAL), "interrupted");
+        };
+        let printed = process.end()?;
+        if self.take_conflict(command) {
+            return self.set_up(command, timeout, log, cancel);
+        }
+        if let Some(details) = printed.failure(&Patterns::default(), code == 0) {
+            bail!("--setup failed: exit {code}{details}");
+        }
+        Ok(())
+    }
+
+    /// Whether the command must start again, because its flags conflict with the [`TlsVariables`].
+    pub(super) fn take_conflict(&self, command: &str) -> bool {
+        lock(&self.tls_variables).take_conflict(command)
+    }
+
+    /// `on_line` is as for [`output::read`].
+    pub(super) fn spawn(
+        &mut self,
+        command: &str,
+        party: Party,
+        mut on_line: impl FnMut(Stream, &str, bool) + Send + 'static,
+    ) -> Result<Process> {
+        let mut script = Script { command: command.to_owned(), ..self.template.clone() };
+        script.env.extend(lock(&self.tls_variables).of(command));
+        if let Some(options) = self.container_options.get(&party) {
+            script.env.insert(OPTIONS_VARIABLE.into(), options.clone());
+        }
+        let is_observed = party == Party::Client || self.observes_checks;
+        if party == Party::Check
+            && let Some(endpoints) = &self.healthy_endpoints
+        {
+            script.env.insert(ETCDCTL_ENDPOINTS.into(), endpoints.clone());
+        }
+
+        // Most programs buffer their stdout unless it is a terminal.
+        let (stdout, terminal) = pty::open().map_err(|error| {
+            Missing::new(format!(
+                "cannot open a pseudo-terminal for the client: {error}; check that /dev/pts is mounted"
+            ))
+        })?;
+        let (stderr, pipe) = std::io::pipe()?;
+        if let Some(user) = self.privilege.user() {
+            // Otherwise the client could not open /dev/stdout and /dev/stderr.
+            fchown(&terminal, Some(user.uid.as_raw()), None)?;
+            fchown(&pipe, Some(user.uid.as_raw()), None)?;
+        }
+        let job = Job::start_step(script, &self.guard, |shell| {
+            self.privilege.apply(shell.stdout(terminal).stderr(pipe));
+            let child = match &self.namespace {
+                Some(ns) => {
+                    lab::unset_proxies_in(ns, shell);
+                    ns.run_with_etc(|| shell.spawn())?
+                }
+                None => shell.spawn(),
+            }?;
+            // The shell is still waiting for its command.
+            if is_observed {
+                self.observer.add(ProcessId::of_child(&child))?;
+            }
+            Ok(child)
+        })?;
+        let printed = Arc::new(Mutex::new(Printed::default()));
+        let stop_reading = Arc::new(AtomicBool::new(false));
+        let stderr = OwnedFd::from(stderr).into();
+        let stop = Arc::clone(&stop_reading);
+        let lines = Arc::clone(&printed);
+        let patterns = self.patterns.clone();
+        let tls_variables = Arc::clone(&self.tls_variables);
+        let command = command.to_owned();
+        let on_line = move |stream, line: &str, is_complete| {
+            if is_pointer_to_help(line) {
+                return;
+            }
+            lock(&tls_variables).read_line(&command, line);
+            lock(&lines).add(&patterns, stream, line);
+            on_line(stream, line, is_complete);
+        };
+        Ok(Process { job, reader: start(move || output::read(stdout, stderr, &stop, on_line))?, stop_reading, printed })
+    }
+}
+
+impl Process {
+    /// Just before the shell received its command.
+    pub(super) fn started(&self) -> Instant {
+        self.job.started
+    }
+
+    /// Its exit code, if it has exited.
+    pub(super) fn exit(&mut self) -> Result<Option<u8>> {
+        Ok(self.job.has_ended()?.then_some(self.job.exit).flatten())
+    }
+
+    pub(super) fn last_line(&self) -> Option<String> {
+        lock(&self.printed).last_line.as_deref().map(message)
+    }
+
+    /// Ends its process group, and reads the rest of its output.
+    pub(super) fn end(mut self) -> Result<Printed> {
+        let ended = self.job.end();
+        self.stop_reading.store(true, Ordering::Relaxed);
+        self.reader.join().ok().context("a thread panicked")?;
+        ended.map(|()| std::mem::take(&mut *lock(&self.printed)))
+    }
+}

@@ -1,0 +1,169 @@
+//! One copy of the client or service that drill starts, whether it is a process or a container.
+//!
+//! It does not judge, and does not decide when to start. Each copy needs its own scope and its own [`Launcher`].
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use anyhow::Result;
+use derive_more::Display;
+
+use super::container::{OPTIONS_WITHOUT_ENGINE, sharing_options};
+use super::log::Printed;
+use super::process::{Launcher, Party, Process};
+use super::setup::Setup;
+use super::tls_variables::TlsVariables;
+use crate::cleanup::guard::{CleanupAction, Guard};
+use crate::cleanup::service::{ServiceCgroups, ServiceId};
+use crate::drill::lab::Etcd;
+use crate::drill::options::{Stream, scope_of_current_thread};
+use crate::inject::Program;
+use crate::linux::container::launch::{ContainerGroup, Network};
+use crate::linux::process::Stat;
+use crate::linux::process::cgroup::scope::container_parent_name;
+
+/// Dropping it removes its processes and containers.
+pub(crate) struct RunningService {
+    /// The shell command that starts the service.
+    pub(super) command: String,
+    /// `None` without `--etcd`, where the requests share the client's cgroup. The client is then its process group.
+    id: Option<ServiceId>,
+    /// The value of `$PLAYDEAD_CONTAINER_OPTIONS` for each party.
+    pub(crate) container_options: BTreeMap<Party, String>,
+    run: Option<Process>,
+    /// Whether a stop has found a `docker` command, although drill has supplied no options for a container.
+    pub(crate) had_container_outside: bool,
+    guard: Guard,
+}
+
+/// Processes or containers of the service may still be running.
+#[derive(Debug, Display)]
+#[display("{_0:#}")]
+pub(crate) struct NotStopped(anyhow::Error);
+
+impl std::error::Error for NotStopped {}
+
+impl RunningService {
+    /// A client that is its process group.
+    pub(crate) fn new(command: &str, guard: &Guard) -> Self {
+        Self {
+            command: format!("exec {command}"),
+            id: None,
+            container_options: BTreeMap::new(),
+            run: None,
+            had_container_outside: false,
+            guard: guard.clone(),
+        }
+    }
+
+    /// Makes the service whatever runs in the cgroups of this thread. `network` and `variables` are those of its
+    /// containers. Call this before preparing a fault or an observer, which would otherwise miss the containers' cgroup.
+    pub(crate) fn create_cgroups(
+        &mut self,
+        setup: &Setup,
+        etcd: &Etcd,
+        network: Option<&Network>,
+        mut variables: BTreeMap<String, String>,
+    ) -> Result<ServiceId> {
+        let cgroup = Program::cgroup_name(&scope_of_current_thread())?;
+        let Some(container) = &setup.container else {
+            self.container_options =
+                [Party::Client, Party::Check].map(|party| (party, OPTIONS_WITHOUT_ENGINE.into())).into();
+            return self.register(ServiceId { cgroup, containers: None });
+        };
+        let group = ContainerGroup { engine: container.engine.clone(), name: container_parent_name(&cgroup) };
+        let id = self.register(ServiceId { cgroup, containers: Some(group.clone()) })?;
+        let options = group.create(network)?;
+
+        variables.extend(TlsVariables::new(etcd.tls_variables()).of(&self.command));
+        let for_checks = [options.common, sharing_options(&variables)].concat();
+        let for_service = [for_checks.clone(), options.service].concat();
+        if let Some(command) = container.command_with(&for_service)? {
+            self.command = format!("exec {command}");
+        }
+        self.container_options = [(Party::Client, for_service.join(" ")), (Party::Check, for_checks.join(" "))].into();
+        Ok(id)
+    }
+
+    fn register(&mut self, id: ServiceId) -> Result<ServiceId> {
+        self.id = Some(id.clone());
+        self.guard.add(CleanupAction::RemoveService(id.clone()))?;
+        Ok(id)
+    }
+
+    /// Returns the time of the start.
+    pub(crate) fn start(
+        &mut self,
+        launcher: &mut Launcher,
+        on_line: impl FnMut(Stream, &str, bool) + Send + 'static,
+    ) -> Result<Instant> {
+        let process = launcher.spawn(&self.command, Party::Client, on_line)?;
+        Ok(self.run.insert(process).started())
+    }
+
+    /// From [`start`](Self::start) until [`finish_run`](Self::finish_run) or [`stop`](Self::stop).
+    pub(crate) fn current_run(&self) -> Option<&Process> {
+        self.run.as_ref()
+    }
+
+    /// The exit code of the command, if it has exited.
+    pub(crate) fn exit(&mut self) -> Result<Option<u8>> {
+        self.run.as_mut().map_or(Ok(None), Process::exit)
+    }
+
+    /// Lists and freezes the service's processes, including those in its containers. `None` without `--etcd`.
+    pub(super) fn cgroups(&self) -> Option<ServiceCgroups> {
+        self.id.as_ref().map(ServiceId::cgroups)
+    }
+
+    /// After the command has exited, ends its process group. If a container is still running, stops the whole service.
+    pub(super) fn finish_run(&mut self) -> Result<Printed> {
+        let Some(run) = self.run.take() else { return Ok(Printed::default()) };
+        if let Some(id @ ServiceId { containers: Some(_), .. }) = &self.id
+            && !id.cgroups().workload()?.is_empty()
+        {
+            id.stop().map_err(NotStopped)?;
+        }
+        run.end()
+    }
+
+    /// Fails with [`NotStopped`] unless all of its processes and containers are gone. Returns the output of the run, if
+    /// there was one.
+    pub(crate) fn stop(&mut self) -> Result<Option<Printed>> {
+        self.end(ServiceId::stop)
+    }
+
+    /// Like [`stop`](Self::stop), with SIGKILL.
+    pub(crate) fn kill(&mut self) -> Result<Option<Printed>> {
+        self.end(ServiceId::kill)
+    }
+
+    fn end(&mut self, end_processes: fn(&ServiceId) -> Result<()>) -> Result<Option<Printed>> {
+        self.had_container_outside |= !self.has_containers() && self.is_running_program("docker");
+
+        let stopped = self.id.as_ref().map_or(Ok(()), end_processes);
+        let printed = self.run.take().map(Process::end).transpose();
+        stopped.map_err(NotStopped)?;
+        printed
+    }
+
+    fn has_containers(&self) -> bool {
+        self.id.as_ref().is_some_and(|id| id.containers.is_some())
+    }
+
+    fn is_running_program(&self, name: &str) -> bool {
+        let pids = self.cgroups().and_then(|cgroups| cgroups.processes().ok()).unwrap_or_default();
+        pids.into_iter().filter_map(Stat::of).any(|stat| stat.name == name)
+    }
+}
+
+impl Drop for RunningService {
+    /// After an error, the guard tries again and reports it.
+    fn drop(&mut self) {
+        if let Some(id) = self.id.take()
+            && id.remove().is_ok()
+        {
+            let _ = self.guard.done(&CleanupAction::RemoveService(id));
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Explains why a service does not work without a fault, if the cause is the way in which drill runs it.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Error, anyhow};
+
+use super::context::RoundContext;
+use crate::drill::lab::Etcd;
+use crate::drill::service::{Log, OPTIONS_VARIABLE, OPTIONS_WITHOUT_ENGINE, Setup};
+use crate::fault::Proto;
+use crate::linux::netns::NetNs;
+use crate::linux::process::environment;
+use crate::linux::process::privilege::sudo_user;
+use crate::linux::snapshot::Snapshot;
+
+// The signs are in lower case.
+const MISSING_IMAGE_SIGNS: [&str; 2] = ["no such image", "image not known"];
+const OPTION_CONFLICT_SIGNS: [&str; 4] =
+    ["conflicting options", "option conflicts with", "--no-healthcheck conflicts", "cannot specify both"];
+const NO_ROUTE_SIGNS: [&str; 4] =
+    ["network is unreachable", "failure in name resolution", "could not resolve host", "eai_again"];
+/// How shells and runtimes report a missing program, library or variable.
+const LOST_ENVIRONMENT_SIGNS: [&str; 10] = [
+    ": not found",
+    "command not found",
+    "no such file",
+    "no module named",
+    "cannot find module",
+    "keyerror",
+    "not set",
+    "unbound variable",
+    "environment variable",
+    "exit 127",
+];
+
+/// What drill has seen of the service.
+pub(crate) struct Symptoms<'a> {
+    pub(crate) log: &'a Log,
+    pub(crate) had_container_outside: bool,
+}
+
+impl Symptoms<'_> {
+    /// Adds the service's last line and the likely cause to `problem`.
+    pub(crate) fn explain(&self, context: &RoundContext, etcd: &Etcd, problem: String) -> Error {
+        let mut text = problem;
+        if let Some(line) = self.log.last_messages().pop()
+            && !text.contains(&line)
+        {
+            text = format!("{text}; the service's last line: {line}");
+        }
+        if let Some(cause) = self.diagnose(context.setup, etcd, &text) {
+            text = format!("{text}; {cause}");
+        }
+        if !context.record.is_saved() {
+            text.push_str("; --out DIR saves all output");
+        }
+        anyhow!(text)
+    }
+
+    /// `error` has the last output of the service and its request.
+    fn diagnose(&self, setup: &Setup, etcd: &Etcd, error: &str) -> Option<String> {
+        let messages = self.log.last_messages().join("\n");
+        let output = format!("{error}\n{messages}").to_lowercase();
+        let shows = |signs: &[&str]| signs.iter().any(|sign| output.contains(sign));
+
+        if shows(&[OPTIONS_WITHOUT_ENGINE]) {
+            return Some(format!("to get ${OPTIONS_VARIABLE}, add --engine docker or --engine podman"));
+        }
+        if shows(&MISSING_IMAGE_SIGNS) {
+            return Some("drill pulls nothing, so build or pull the image first".into());
+        }
+        if setup.container.is_some() && shows(&OPTION_CONFLICT_SIGNS) {
+            return Some(format!(
+                "an option in the script conflicts with ${OPTIONS_VARIABLE}, which has --rm, --pull=never, --network \
+                 and --no-healthcheck; remove the script's option"
+            ));
+        }
+        if self.had_container_outside {
+            return Some(format!(
+                "the container was started outside the drill, and may still be running; remove it, and write \
+                 `docker run ${OPTIONS_VARIABLE} ...` in the script"
+            ));
+        }
+        if etcd.is_private() {
+            if let Some(advice) = self.advise_on_host_port(etcd) {
+                return Some(advice);
+            }
+            if shows(&NO_ROUTE_SIGNS) {
+                return Some(
+                    "the private cluster has no route to other hosts; add --forward LOCAL:HOST:PORT, and connect to \
+                     127.0.0.1:LOCAL"
+                        .into(),
+                );
+            }
+        }
+        if shows(&LOST_ENVIRONMENT_SIGNS) && has_lost_environment(setup) {
+            return Some("sudo has reset your PATH and variables; to keep them, run playdead without sudo".into());
+        }
+        None
+    }
+
+    fn advise_on_host_port(&self, etcd: &Etcd) -> Option<String> {
+        let lab_ports = Snapshot::of(&NetNs::named(&etcd.service_network()?.netns).ok()?).listening_ports().ok()?;
+        let host_ports = Snapshot::of(&NetNs::current().ok()?).listening_ports().ok()?;
+        for endpoint in self.unanswered_endpoints() {
+            let port = endpoint.port();
+            if lab_ports.contains(&port) {
+                continue;
+            }
+            if etcd.client_ports().contains(&port) {
+                return Some(format!("the service dialled {endpoint}, but the members are in $ETCD_ENDPOINTS"));
+            }
+            if host_ports.contains(&port) {
+                return Some(format!(
+                    "the service dialled {endpoint}, but that port is open only on this host, not in the private \
+                     cluster; add --forward {port}"
+                ));
+            }
+        }
+        None
+    }
+
+    fn unanswered_endpoints(&self) -> Vec<SocketAddr> {
+        let sockets = &self.log.sockets;
+        let mut contacts = sockets.other_contacts(Duration::ZERO);
+        contacts.retain(|contact| contact.proto == Proto::Tcp && !sockets.has_accepted(contact.endpoint));
+        contacts.into_iter().map(|contact| contact.endpoint).collect()
+    }
+}
+
+/// Whether the commands run as a user who has typed sudo.
+fn has_lost_environment(setup: &Setup) -> bool {
+    let Ok(Some(caller)) = sudo_user() else { return false };
+    setup.privilege.user() == Some(&caller) && environment::kept_for(&caller).is_none()
+}

@@ -1,0 +1,54 @@
+//! Finds the programs whose traffic with the peer counts as the client's.
+//!
+//! If the client has no traffic with the peer, the local processes that it reaches over TCP, such as `pgbouncer`, count
+//! as the client. Unix sockets are not followed, and `--scope` and `--jobs` disable this.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use super::execution::Execution;
+use crate::drill::evidence::Pace;
+
+/// Limits a chain of local programs, such as a reverse proxy, an application and a connection pooler.
+const MAX_HOPS: usize = 4;
+/// A client may still be connecting to its other servers for this long after its first success.
+const STARTUP_MARGIN: Duration = Duration::from_millis(100);
+/// Number of samples of the client's normal work that precede a fault, even on a busy machine.
+const MIN_SAMPLES: usize = 4;
+
+impl Execution<'_> {
+    /// Extends the client by local programs until one of them contacts the peer.
+    pub(crate) fn follow_to_peer(&mut self, pace: Pace, mut since: Option<Duration>) -> Result<Option<Duration>> {
+        for _ in 0..MAX_HOPS {
+            if since.is_none() || self.client.log().sockets.has_contacted_peer() {
+                break;
+            }
+            let names = self.client.follow()?;
+            if names.is_empty() {
+                break;
+            }
+            self.context.signs.has_followed.store(true, Ordering::Relaxed);
+            self.phase(&format!("looking for the peer's traffic in {}", names.join(", ")));
+            since = self.wait_for_peer_traffic(pace, self.client.now())?;
+        }
+        Ok(since)
+    }
+
+    /// Waits until the client works, and then for one operation if it has not used the peer yet.
+    pub(crate) fn wait_for_peer_traffic(&mut self, pace: Pace, start: Duration) -> Result<Option<Duration>> {
+        let Some(streak) = self.wait_until_working(pace, start, self.options.limits.timeout, |_| false)? else {
+            return Ok(None);
+        };
+        // A late sample can show traffic from the start, so the normal work begins at a sample. The first one may
+        // have been read long before its timestamp.
+        let started = streak.first + STARTUP_MARGIN;
+        self.wait(|log, _| log.sockets.samples_since(started).len() > 1 + MIN_SAMPLES)?;
+        let since = self.client.log().sockets.samples_since(started)[1];
+        self.wait(|log, now| {
+            !log.sockets.peer_contacts(since).is_empty() || log.trace.pauses.unpaused(since, now) > pace.stall()
+        })?;
+        Ok(Some(since))
+    }
+}

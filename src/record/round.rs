@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::outcome::{CheckKind, Note, Outcome};
+use super::outcome::{CheckKind, Conclusion, Note, Outcome};
 use crate::id::ProcessId;
 
 /// Times are in milliseconds. Those about a fault are `None` in the round without one.
@@ -213,9 +213,9 @@ impl RoundReport {
     /// Sets every field that follows from the outcome of a round of `--etcd`.
     pub(crate) fn with_outcome(self, outcome: Outcome) -> Self {
         let mut etcd = self.etcd.unwrap_or_default();
-        let result = outcome.result();
-        let wording = outcome.wording(&etcd.roles.members.join(", "));
-        etcd.summary = wording.summary;
+        let Conclusion { result, is_due_to_client, summary, reasons, hint, .. } =
+            outcome.conclude(&etcd.roles.members.join(", "));
+        etcd.summary = summary;
         match outcome {
             Outcome::FailedOver(after) => etcd.failover_ms = Some((after.as_secs_f64() * 1e6).round() / 1e3),
             Outcome::CheckFailed { check, .. } => etcd.failed_check = Some(check),
@@ -223,9 +223,8 @@ impl RoundReport {
             Outcome::Unavailable(_) => etcd.unavailable = true,
             _ => {}
         }
-        let is_due_to_client = outcome.is_due_to_client();
         etcd.outcome = outcome;
-        Self { result, is_due_to_client, reasons: wording.reasons, hint: wording.hint, etcd: Some(etcd), ..self }
+        Self { result, is_due_to_client, reasons, hint, etcd: Some(etcd), ..self }
     }
 
     /// `None` unless the round had two copies.

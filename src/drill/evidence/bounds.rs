@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use super::Evidence;
-use super::pauses::Assume;
+use super::{Assume, Evidence};
 
 /// If a pause delays the heal by more than this, the client has faced a longer outage than the user asked for.
 const MAX_HEAL_DELAY: Duration = Duration::from_secs(1);

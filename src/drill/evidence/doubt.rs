@@ -1,8 +1,6 @@
 //! The ways in which a round can fail to test the client, with their reasons and hints.
 
-use super::Evidence;
-use super::measured::Measured;
-use super::stalls::Stall;
+use super::{Evidence, Measured, Stall};
 use crate::drill::options::DrillKind;
 use crate::id::ProcessId;
 use crate::inject::{Verdict, describe_contacts};

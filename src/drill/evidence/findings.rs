@@ -1,11 +1,7 @@
 //! The stalls that exceeded their limits, and the measurements in a round's report.
 
-use super::Evidence;
-use super::measured::Measured;
-use super::overdue::stuck_connections;
-use super::pauses::Assume;
-use super::stalls::Stall;
 use super::trace::{Observed, TraceEvent};
+use super::{Assume, Evidence, Measured, Stall, stuck_connections};
 use crate::fault::time::ms;
 use crate::record::{EvidenceKind, RoundReport};
 

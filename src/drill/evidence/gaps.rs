@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::activity::TimedExchange;
-use super::pauses::Assume;
-use super::{Evidence, MARGIN};
+use super::{Assume, Evidence, MARGIN, TimedExchange};
 use crate::inject::Flow;
 
 /// Errors have stopped only if none has come for `least`, and for twice as long as their longest interval, because a

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::activity::{Activity, Connection, TimedExchange};
 use super::usage::{has_unrequested_messages, is_stream};
+use super::{Activity, Connection, TimedExchange};
 use crate::id::ProcessId;
 use crate::inject::Flow;
 use crate::linux::netlink::sockets::{Ends, TcpState};

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use super::Evidence;
-use super::activity::Connection;
+use super::{Connection, Evidence};
 use crate::inject::Verdict;
 
 /// A fault can miss a shorter connection even if drill is not paused.

@@ -4,8 +4,7 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::time::Duration;
 
-use super::stalls::{Stall, Stalled};
-use super::{Evidence, MARGIN};
+use super::{Evidence, MARGIN, Stall, Stalled};
 use crate::fault::time::ms;
 use crate::linux::netlink::sockets::TcpTimer;
 use crate::record::StuckConnection;

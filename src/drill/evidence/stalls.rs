@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use super::Evidence;
 use super::activity::{Connection, Span, TimedExchange, Wait};
-use super::pauses::Assume;
+use super::{Assume, Evidence};
 use crate::inject::Flow;
 
 #[derive(Clone, Copy)]

@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::activity::{Connection, TimedExchange};
-use super::pauses::Assume;
-use super::{Evidence, MARGIN};
+use super::{Assume, Connection, Evidence, MARGIN, TimedExchange};
 use crate::fault::Contact;
 use crate::inject::{Exchange, Flow};
 

@@ -11,8 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::activity::{Activity, Connection, Span, Transfer};
-use super::trace::Trace;
-use super::{Evidence, Pace};
+use super::{Evidence, Pace, Trace};
 use crate::inject::Flow;
 
 /// The most that the reader of a stream writes for each message. An HTTP/2 client answers data with a window update and a

@@ -229,16 +229,9 @@ impl Client {
             self.next_start = (is_rerun || self.may_exit).then(|| Instant::now() + pause);
         }
         if service.current_run().is_none() && self.next_start.is_some_and(|start| Instant::now() >= start) {
-            let log = Arc::clone(&self.log);
-            let start = self.start;
-            let started = service.start(&mut self.launcher, move |stream, line, is_complete| {
-                let now = Instant::now();
-                let mut log = lock(&log);
-                let at = now - log.start;
-                log.add_line(at, stream, line, is_complete);
-            })?;
+            let started = service.start(&mut self.launcher, &self.log)? - self.start;
             let log = &mut *lock(&self.log);
-            self.operation = (log.judge == Some(Judge::ExitCode)).then(|| log.trace.begin_operation(started - start));
+            self.operation = (log.judge == Some(Judge::ExitCode)).then(|| log.trace.begin_operation(started));
         }
         Ok(())
     }

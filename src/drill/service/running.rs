@@ -3,24 +3,26 @@
 //! It does not judge, and does not decide when to start. Each copy needs its own scope and its own [`Launcher`].
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use anyhow::Result;
 use derive_more::Display;
 
 use super::container::{OPTIONS_WITHOUT_ENGINE, sharing_options};
-use super::log::Printed;
+use super::log::{Log, Printed};
 use super::process::{Launcher, Party, Process};
 use super::setup::Setup;
 use super::tls_variables::TlsVariables;
 use crate::cleanup::guard::{CleanupAction, Guard};
 use crate::cleanup::service::{ServiceCgroups, ServiceId};
 use crate::drill::lab::Etcd;
-use crate::drill::options::{Stream, scope_of_current_thread};
+use crate::drill::options::scope_of_current_thread;
 use crate::inject::Program;
 use crate::linux::container::launch::{ContainerGroup, Network};
 use crate::linux::process::Stat;
 use crate::linux::process::cgroup::scope::container_parent_name;
+use crate::linux::thread::lock;
 
 /// Dropping it removes its processes and containers.
 pub(crate) struct RunningService {
@@ -92,12 +94,14 @@ impl RunningService {
     }
 
     /// Returns the time of the start.
-    pub(crate) fn start(
-        &mut self,
-        launcher: &mut Launcher,
-        on_line: impl FnMut(Stream, &str, bool) + Send + 'static,
-    ) -> Result<Instant> {
-        let process = launcher.spawn(&self.command, Party::Client, on_line)?;
+    pub(crate) fn start(&mut self, launcher: &mut Launcher, log: &Arc<Mutex<Log>>) -> Result<Instant> {
+        let log = Arc::clone(log);
+        let process = launcher.spawn(&self.command, Party::Client, move |stream, line, is_complete| {
+            let now = Instant::now();
+            let mut log = lock(&log);
+            let at = now - log.start;
+            log.add_line(at, stream, line, is_complete);
+        })?;
         Ok(self.run.insert(process).started())
     }
 

@@ -2,7 +2,6 @@
 
 use std::mem::take;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Instant;
 
@@ -25,11 +24,14 @@ pub(crate) struct Stage<'a> {
     /// There is only one, and so also one marker.
     pub(crate) guard: &'a Guard,
     signs: Signs,
-    /// Set after an error in any job. No job starts another step then.
-    is_broken: AtomicBool,
-    ends: Mutex<Vec<StepEnd>>,
-    cleanup_errors: Mutex<Vec<Error>>,
-    work_files: Mutex<WorkFiles>,
+    results: Mutex<Results>,
+}
+
+#[derive(Default)]
+struct Results {
+    ends: Vec<StepEnd>,
+    cleanup_errors: Vec<Error>,
+    work_files: WorkFiles,
 }
 
 #[derive(Default)]
@@ -43,16 +45,7 @@ pub(crate) struct StepEnd {
 
 impl<'a> Stage<'a> {
     pub(crate) fn new(record: &'a Record, cancel: &'a CancelToken, guard: &'a Guard) -> Self {
-        Self {
-            record,
-            cancel,
-            guard,
-            signs: Signs::default(),
-            is_broken: false.into(),
-            ends: Mutex::default(),
-            cleanup_errors: Mutex::default(),
-            work_files: Mutex::default(),
-        }
+        Self { record, cancel, guard, signs: Signs::default(), results: Mutex::default() }
     }
 
     /// Gives each of `jobs` threads the next task as soon as it is free. `run` also gets the job's number, from 1.
@@ -62,12 +55,12 @@ impl<'a> Stage<'a> {
         let next_task = || lock(&pending).next().filter(|_| !self.has_ended());
         let work = &|job| {
             while let Some(task) = next_task() {
-                run(task, job).inspect_err(|_| self.is_broken.store(true, Ordering::Relaxed))?;
+                run(task, job).unwrap_or_else(|error| self.add_cleanup_error(error));
             }
             Ok(())
         };
         let results = at_once(numbers.map(|job| move || work(job)).collect());
-        lock(&self.cleanup_errors).extend(results.into_iter().filter_map(Result::err));
+        lock(&self.results).cleanup_errors.extend(results.into_iter().filter_map(Result::err));
     }
 
     /// `run_turn` gets the step. Those of round 2 are 2, 2.2 and so on.
@@ -83,12 +76,17 @@ impl<'a> Stage<'a> {
     }
 
     pub(crate) fn add(&self, end: StepEnd) {
-        self.is_broken.fetch_or(end.error.is_some(), Ordering::Relaxed);
-        lock(&self.ends).push(end);
+        lock(&self.results).ends.push(end);
     }
 
+    fn add_cleanup_error(&self, error: Error) {
+        lock(&self.results).cleanup_errors.push(error);
+    }
+
+    /// After an error in any job, none starts another step.
     fn has_ended(&self) -> bool {
-        self.cancel.is_cancelled() || self.is_broken.load(Ordering::Relaxed)
+        let Results { ends, cleanup_errors, .. } = &*lock(&self.results);
+        self.cancel.is_cancelled() || !cleanup_errors.is_empty() || ends.iter().any(|end| end.error.is_some())
     }
 
     /// Does nothing once the drill has ended. The caller must [`add`](Self::add) the result.
@@ -118,9 +116,7 @@ impl<'a> Stage<'a> {
             })
         });
         ended.unwrap_or_else(|error| {
-            // The service must not go on under a fault that could not be healed.
-            self.is_broken.store(true, Ordering::Relaxed);
-            lock(&self.cleanup_errors).push(error);
+            self.add_cleanup_error(error);
             StepEnd::default()
         })
     }
@@ -152,24 +148,23 @@ impl<'a> Stage<'a> {
     pub(crate) fn keep_work_files(&self, setup: &Setup, directory: Option<&str>) {
         let files = WorkFiles::open(&setup.work, &setup.privilege, self.record);
         match directory {
-            Some(directory) => lock(&self.work_files).add_directory(directory, files),
-            None => *lock(&self.work_files) = files,
+            Some(directory) => lock(&self.results).work_files.add_directory(directory, files),
+            None => lock(&self.results).work_files = files,
         }
     }
 
     /// Ends what the commands have left running, and completes the record.
     pub(crate) fn finish(self) -> Ended {
-        let mut ends = take(&mut *lock(&self.ends));
+        let Results { mut ends, mut cleanup_errors, work_files } = take(&mut *lock(&self.results));
         ends.sort_by_key(|end| step_order(&end.step));
         let failed = ends.iter().filter_map(|end| end.failed.clone()).collect();
         let first_error = ends.into_iter().find_map(|end| end.error);
 
-        let mut cleanup_errors = take(&mut *lock(&self.cleanup_errors));
         match execute_pending(self.guard, &self.cancel.second()) {
             Ok(results) => cleanup_errors.extend(results.into_iter().filter_map(|(_, result)| result.err())),
             Err(error) => cleanup_errors.push(error),
         }
-        finish(self.record, first_error, failed, cleanup_errors, take(&mut *lock(&self.work_files)), self.cancel)
+        finish(self.record, first_error, failed, cleanup_errors, work_files, self.cancel)
     }
 }
 

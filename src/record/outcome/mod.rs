@@ -1,6 +1,6 @@
-//! How a round of `drill --etcd` has ended. Its `code` in JSON must not change. `wording` has the prose.
+//! How a round of `drill --etcd` has ended. `wording` gives each outcome its result, code and prose.
 
-mod pair;
+mod conclusion;
 mod wording;
 
 use std::net::SocketAddr;
@@ -10,9 +10,8 @@ use derive_more::Display;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_with::SerializeDisplay;
 
-pub(crate) use self::pair::{GapCause, Missed, PairMoment, PairOutcome, Stage};
-pub(super) use self::wording::nonzero_seconds;
-use super::RoundResult::{self, Failed, Passed, Skipped, Untested};
+pub(crate) use self::conclusion::{Conclusion, failed, nonzero_seconds, passed, seconds, unproven, untested};
+use super::RoundResult;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) enum Outcome {
@@ -125,8 +124,8 @@ pub(crate) enum Outcome {
     /// An earlier round has ended with `ServiceDown`.
     NotRun,
 
-    /// A round with two copies. It can also end as `Paused`, `Inconclusive` or `Unhealthy`.
-    Pair(PairOutcome),
+    /// What the judge of two copies has found. Such a round can also end as `Paused`, `Inconclusive` or `Unhealthy`.
+    OfPair(Conclusion),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,9 +138,9 @@ pub(crate) enum CheckKind {
 
 #[derive(Debug, Clone, Copy, PartialEq, Display)]
 pub(crate) enum Moment {
-    #[display("{} into the failure", wording::seconds(*_0))]
+    #[display("{} into the failure", seconds(*_0))]
     IntoFailure(Duration),
-    #[display("{} after the heal", wording::seconds(*_0))]
+    #[display("{} after the heal", seconds(*_0))]
     AfterHeal(Duration),
 }
 
@@ -253,86 +252,11 @@ impl CheckKind {
 
 impl Outcome {
     pub(crate) fn result(&self) -> RoundResult {
-        self.result_and_code().0
+        self.conclude("").result
     }
 
     pub(crate) fn code(&self) -> &'static str {
-        self.result_and_code().1
-    }
-
-    /// See [`RoundReport::is_due_to_client`](super::RoundReport::is_due_to_client).
-    pub(super) fn is_due_to_client(&self) -> bool {
-        if let Self::Pair(outcome) = self {
-            return self.result() == Failed || matches!(outcome, PairOutcome::StepDownUnseen { .. });
-        }
-        matches!(
-            self,
-            Self::Exited { .. }
-                | Self::CheckFailed { .. }
-                | Self::Disrupted { .. }
-                | Self::NotRecovered { .. }
-                | Self::LateDamage { .. }
-                | Self::Cached(_)
-                | Self::WatchesMissing(_)
-                | Self::NoEvents
-                | Self::WatchCancelled
-                | Self::CatchUpUnproven
-                | Self::MissedFirstWrite
-                | Self::LongLease
-                | Self::KeysMissing(_)
-                | Self::EndlessConnect(_)
-                | Self::StartsOnlyOnce(_)
-                | Self::BrokenAfterRestart(_)
-        )
-    }
-
-    fn result_and_code(&self) -> (RoundResult, &'static str) {
-        match self {
-            Self::Worked
-            | Self::FailedOver(_)
-            | Self::KeptWorking(_)
-            | Self::WorkedOffline
-            | Self::Recovered(_)
-            | Self::Started(_)
-            | Self::Restarted { .. } => (Passed, "ok"),
-            Self::NotUsed => (Skipped, "not-used"),
-            Self::VolatileData(_) => (Skipped, "volatile-data"),
-            Self::WatchesOwnKeys => (Skipped, "catch-up-unproven"),
-            Self::Exited { .. } => (Failed, "exited"),
-            Self::CheckFailed { .. } => (Failed, "check-failed"),
-            Self::Disrupted { breach: Breach::Gap(_), .. } => (Failed, "gap"),
-            Self::Disrupted { breach: Breach::LateError { .. }, .. } => (Failed, "late-error"),
-            Self::Disrupted { breach: Breach::LongWaits { .. }, .. } => (Failed, "long-waits"),
-            Self::Disrupted { breach: Breach::Stuck, .. } => (Failed, "stuck"),
-            Self::NotRecovered { .. } => (Failed, "not-recovered"),
-            Self::LateDamage { .. } => (Failed, "late-damage"),
-            Self::Inconclusive { .. } => (Untested, "inconclusive"),
-            Self::NotConfirmed(_) => (Untested, "not-confirmed"),
-            Self::NotStaged(_) => (Untested, "not-staged"),
-            Self::UnknownAddress(_) => (Untested, "unknown-address"),
-            Self::NotAffected { .. } | Self::NeverTried(_) => (Untested, "not-affected"),
-            Self::Cached(_) => (Untested, "cached"),
-            Self::WatchesMissing(_) => (Untested, "watches-missing"),
-            Self::NoEvents => (Untested, "no-events"),
-            Self::WatchCancelled => (Untested, "watch-cancelled"),
-            Self::KeysMissing(_) => (Untested, "keys-missing"),
-            Self::EndlessConnect(_) => (Untested, "endless-connect"),
-            Self::CheckNotRun(_) => (Untested, "check-not-run"),
-            Self::Paused(_) => (Untested, "paused"),
-            Self::Unavailable(_) => (Untested, "unavailable"),
-            Self::LeaderIsLocal(_) => (Untested, "leader-is-local"),
-            Self::Unhealthy(_) => (Untested, "etcd-unhealthy"),
-            Self::Unsteady { .. } => (Untested, "unsteady"),
-            Self::EtcdUnused { .. } => (Untested, "etcd-unused"),
-            Self::ServiceDown { .. } => (Untested, "service-down"),
-            Self::BrokenAfterRestart(_) => (Untested, "broken-after-restart"),
-            Self::NotStopped(_) => (Untested, "not-stopped"),
-            Self::LongLease => (Untested, "long-lease"),
-            Self::StartsOnlyOnce(_) => (Untested, "starts-only-once"),
-            Self::CatchUpUnproven | Self::MissedFirstWrite => (Untested, "catch-up-unproven"),
-            Self::NotRun => (Untested, "not-run"),
-            Self::Pair(outcome) => outcome.result_and_code(),
-        }
+        self.conclude("").code
     }
 }
 

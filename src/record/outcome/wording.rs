@@ -1,8 +1,9 @@
-//! The prose of an outcome. Only people may depend on it, but the number of reasons is part of the documented JSON.
+//! The result, code and prose of each outcome.
 
 use std::fmt;
 use std::time::Duration;
 
+use super::conclusion::{Conclusion, failed, nonzero_seconds, passed, seconds, skipped, unproven, untested};
 use super::{Breach, CacheSign, Cause, CheckKind, Lapse, Note, Outcome, Shortage};
 
 const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits until the service shows it";
@@ -15,162 +16,140 @@ const MAX_LEASES: usize = 3;
 const OWN_CLOCK: &str = "time the lease locally; if it cannot be renewed, release its locks before it expires, and \
                          acquire them again after reconnecting";
 
-pub(in crate::record) struct Wording {
-    /// A few words for the table.
-    pub(in crate::record) summary: String,
-    pub(in crate::record) reasons: Vec<String>,
-    pub(in crate::record) hint: Option<String>,
-}
-
-pub(super) fn summary(text: impl Into<String>) -> Wording {
-    Wording { summary: text.into(), reasons: Vec::new(), hint: None }
-}
-
-impl Wording {
-    pub(super) fn reason(mut self, text: impl Into<String>) -> Self {
-        self.reasons.push(text.into());
-        self
-    }
-
-    pub(super) fn hint(self, text: impl Into<String>) -> Self {
-        Self { hint: Some(text.into()), ..self }
-    }
-}
-
 impl Outcome {
     #[expect(clippy::too_many_lines, reason = "a table with one arm for each outcome")]
-    pub(in crate::record) fn wording(&self, victims: &str) -> Wording {
+    pub(in crate::record) fn conclude(&self, victims: &str) -> Conclusion {
         match self {
-            Self::Pair(outcome) => outcome.wording(),
-            Self::Worked => summary(""),
-            Self::FailedOver(after) => summary(format!("failover after {}", seconds(*after))),
-            Self::KeptWorking(gap) => summary(format!("longest gap {}", seconds(*gap))),
-            Self::WorkedOffline => summary("worked without etcd"),
-            Self::Recovered(after) => summary(format!("recovered after {}", seconds(*after))),
-            Self::Started(after) => summary(format!("started in {}", seconds(*after))),
-            Self::Restarted { is_start: false } => summary("after a restart"),
-            Self::Restarted { is_start: true } => summary("after a restart").hint(MOVE_TO_SETUP),
-            Self::NotUsed => summary("the service did not use it"),
-            Self::VolatileData(member) => summary("would erase the cluster's data")
+            Self::OfPair(conclusion) => conclusion.clone(),
+            Self::Worked => passed(""),
+            Self::FailedOver(after) => passed(format!("failover after {}", seconds(*after))),
+            Self::KeptWorking(gap) => passed(format!("longest gap {}", seconds(*gap))),
+            Self::WorkedOffline => passed("worked without etcd"),
+            Self::Recovered(after) => passed(format!("recovered after {}", seconds(*after))),
+            Self::Started(after) => passed(format!("started in {}", seconds(*after))),
+            Self::Restarted { is_start: false } => passed("after a restart"),
+            Self::Restarted { is_start: true } => passed("after a restart").hint(MOVE_TO_SETUP),
+            Self::NotUsed => skipped("not-used", "the service did not use it"),
+            Self::VolatileData(member) => skipped("volatile-data", "would erase the cluster's data")
                 .hint(format!("{member}; to kill it anyway, name this round in --kinds")),
-            Self::WatchesOwnKeys => summary("watches its own keys")
+            Self::WatchesOwnKeys => skipped("catch-up-unproven", "watches its own keys")
                 .hint("if other programs also write a watched key, make --request write that key and wait for it"),
 
-            Self::Exited { when, exit } => summary("exited")
+            Self::Exited { when, exit } => failed("exited", "exited")
                 .reason(format!("{when}, the service {exit}"))
                 .hint("keep retrying instead of exiting, or use --allow-restart if a supervisor restarts the service"),
-            Self::CheckFailed { when, check, message, has_lost_keys } => summary(format!("{} failed", check.option()))
+            Self::CheckFailed { when, check, message, has_lost_keys } => failed("check-failed", format!("{} failed", check.option()))
                 .reason(format!("{when}, {} failed: {message}", check.option()))
                 .hint(check_hint(*check, *has_lost_keys)),
-            Self::Disrupted { breach, limit, cause, late_failover, stuck } => Wording {
-                summary: disruption_summary(breach, cause, *late_failover, victims),
+            Self::Disrupted { breach, limit, cause, late_failover, stuck } => Conclusion {
                 reasons: breach_reason(breach, *limit, victims).into_iter().chain(stuck.clone()).collect(),
                 hint: Some(cause_hint(cause)),
+                ..failed(breach_code(breach), disruption_summary(breach, cause, *late_failover, victims))
             },
             Self::NotRecovered { lapse, limit, cause } => {
-                summary("did not recover in time").reason(lapse_reason(lapse, *limit)).hint(cause_hint(cause))
+                failed("not-recovered", "did not recover in time").reason(lapse_reason(lapse, *limit)).hint(cause_hint(cause))
             }
-            Self::LateDamage { round, damage } => summary(format!("broke after {round}"))
+            Self::LateDamage { round, damage } => failed("late-damage", format!("broke after {round}"))
                 .reason(format!("between {round} and this round's fault, {damage}"))
                 .hint("the damage appeared late; to see it in the round that caused it, increase --settle"),
 
             Self::Inconclusive { reasons, hint } => {
-                Wording { reasons: reasons.clone(), hint: hint.clone(), ..summary("inconclusive") }
+                Conclusion { reasons: reasons.clone(), hint: hint.clone(), ..untested("inconclusive", "inconclusive") }
             }
-            Self::NotConfirmed(health) => summary("the failure was not confirmed")
+            Self::NotConfirmed(health) => untested("not-confirmed", "the failure was not confirmed")
                 .reason(format!("the health checks did not confirm the failure: {health}")),
-            Self::NotStaged(error) => summary("drill could not stage the failure").reason(error),
-            Self::UnknownAddress(server) => summary("reached an unknown address")
+            Self::NotStaged(error) => untested("not-staged", "drill could not stage the failure").reason(error),
+            Self::UnknownAddress(server) => untested("unknown-address", "reached an unknown address")
                 .reason(format!("the service was connected to {server}, which is not a known address of a member"))
                 .hint(format!("add that address to its member in a nodes file; if it is another cluster, add --except {server}")),
-            Self::NotAffected { .. } => summary("the failure did not affect the service")
+            Self::NotAffected { .. } => untested("not-affected", "the failure did not affect the service")
                 .reason(format!("the service did not use {victims} during the failure"))
                 .hint(WRITE_AND_WAIT),
             Self::Cached(sign) => {
-                summary("answered only from its cache").reason(cache_reason(sign, victims)).hint(WRITE_AND_WAIT)
+                unproven("cached", "answered only from its cache").reason(cache_reason(sign, victims)).hint(WRITE_AND_WAIT)
             }
-            Self::WatchesMissing(None) => summary("its watch did not resume")
+            Self::WatchesMissing(None) => unproven("watches-missing", "its watch did not resume")
                 .reason("the service's watch was not seen to resume, and --request does not test it (--allow-offline accepts that)")
                 .hint(WRITE_AND_WAIT),
-            Self::WatchesMissing(Some(shortage)) => missing(*shortage, "watches")
+            Self::WatchesMissing(Some(shortage)) => missing("watches-missing", *shortage, "watches")
                 .hint("open every watch again after an error, and make --request test each watch and each worker"),
-            Self::NoEvents => summary("its watches got no events")
+            Self::NoEvents => unproven("no-events", "its watches got no events")
                 .reason(
                     "etcd sent no event to any watch after the heal, and --request did not notice (--allow-offline \
                      accepts that)",
                 )
                 .hint(WRITE_AND_WAIT),
-            Self::WatchCancelled => summary("etcd cancelled a watch")
+            Self::WatchCancelled => unproven("watch-cancelled", "etcd cancelled a watch")
                 .reason(
                     "the service did not replace a watch that etcd cancelled at a compacted revision (--allow-offline \
                      accepts that)",
                 )
                 .hint("read the keys again, drop the deleted ones, and watch from the revision of that read"),
-            Self::CatchUpUnproven => summary("may have missed changes")
+            Self::CatchUpUnproven => unproven("catch-up-unproven", "may have missed changes")
                 .reason("the request did not show that the service caught up after the outage")
                 .hint(
                     "use a --request that writes a watched key and waits, with no timeout of its own, until the \
                      service shows the new value; if the service only holds a lock, use one that writes nothing and \
                      fails without the lock; --accept excuses this round",
                 ),
-            Self::LongLease => summary("a lease did not end")
+            Self::LongLease => unproven("long-lease", "a lease did not end")
                 .reason("the service recovered, but did not have to register again")
                 .hint("give the service a TTL of at most 60s in this test, or use a --down above the TTL; --accept \
                      long-outage excuses this round"),
-            Self::MissedFirstWrite => summary("may have missed changes")
+            Self::MissedFirstWrite => unproven("catch-up-unproven", "may have missed changes")
                 .reason("the service did not show a value that the request wrote while it started")
                 .hint("retry the first read until it succeeds; if the start script writes that key, move it to --setup"),
-            Self::KeysMissing(shortage) => missing(*shortage, "keys with a lease")
+            Self::KeysMissing(shortage) => missing("keys-missing", *shortage, "keys with a lease")
                 .hint("when a lease has expired, get a new one and write its keys again; make --request test them"),
-            Self::EndlessConnect(time) => summary("a connect did not time out")
+            Self::EndlessConnect(time) => unproven("endless-connect", "a connect did not time out")
                 .reason(format!(
                     "a connect to {victims} waited for {}, and may block a part of the service",
                     seconds(*time)
                 ))
                 .hint("set a connect timeout; if no work waits for this connect, add --stuck-within 3m"),
-            Self::CheckNotRun(check) => summary("a check did not run")
+            Self::CheckNotRun(check) => untested("check-not-run", "a check did not run")
                 .reason(format!("{} gave no result while it had to succeed", check.option())),
-            Self::Paused(time) => summary("drill itself was paused")
+            Self::Paused(time) => untested("paused", "drill itself was paused")
                 .reason(format!("drill itself was paused for {}, which could have decided this round", seconds(*time)))
                 .hint("drill was stopped or the machine is overloaded; repeat the round with --kinds"),
 
-            Self::Unavailable(reason) => summary("not possible with this cluster").reason(reason),
-            Self::LeaderIsLocal(leader) => summary("the leader is on this host")
+            Self::Unavailable(reason) => untested("unavailable", "not possible with this cluster").reason(reason),
+            Self::LeaderIsLocal(leader) => untested("leader-is-local", "the leader is on this host")
                 .reason(format!("the leader {leader} runs on the service's own host, which would fail too"))
                 .hint("choose another leader with `etcdctl move-leader`, and repeat the round with --kinds"),
             Self::Unhealthy(health) => {
-                summary("etcd is not healthy").reason(format!("the cluster did not become steady: {health}"))
+                untested("etcd-unhealthy", "etcd is not healthy").reason(format!("the cluster did not become steady: {health}"))
             }
-            Self::Unsteady { last_error } => summary("unsteady before the fault").reason(format!(
+            Self::Unsteady { last_error } => untested("unsteady", "unsteady before the fault").reason(format!(
                 "in every attempt, the service had an error or changed members before the fault, or the leader \
                  changed; last error: {last_error}"
             )),
-            Self::EtcdUnused { window, contacts } => summary("the service does not use etcd")
+            Self::EtcdUnused { window, contacts } => untested("etcd-unused", "the service does not use etcd")
                 .reason(format!(
                     "the service had no connection to any member for {}{}",
                     seconds(*window),
                     suffix("; ", contacts.as_ref())
                 ))
                 .hint(WRITE_AND_WAIT),
-            Self::ServiceDown { since, was_restarted: true, error } => summary("drill could not restart the service")
+            Self::ServiceDown { since, was_restarted: true, error } => untested("service-down", "drill could not restart the service")
                 .reason(format!("drill restarted the service after {since}, but it did not work: {error}"))
                 .hint(RUN_TWICE),
-            Self::ServiceDown { since, was_restarted: false, error } => summary("the service is down")
+            Self::ServiceDown { since, was_restarted: false, error } => untested("service-down", "the service is down")
                 .reason(format!("the service has not worked since {since}: {error}"))
                 .hint("restart the service, and select the remaining rounds with --kinds"),
-            Self::StartsOnlyOnce(error) => summary("the service cannot be started twice")
+            Self::StartsOnlyOnce(error) => unproven("starts-only-once", "the service cannot be started twice")
                 .reason(format!("a second start without a fault did not work: {error}"))
                 .hint(format!("{RUN_TWICE}, or name the start rounds in --accept")),
-            Self::NotStopped(error) => summary("drill could not stop the service")
+            Self::NotStopped(error) => untested("not-stopped", "drill could not stop the service")
                 .reason(error.clone())
                 .hint("start the service directly, and not through sudo or a service manager"),
-            Self::BrokenAfterRestart(error) => summary("broken after a restart")
+            Self::BrokenAfterRestart(error) => unproven("broken-after-restart", "broken after a restart")
                 .reason(format!("after a restart without a fault, the service watched etcd but did not work: {error}"))
                 .hint("at each start, read all keys, and drop those that were deleted while the service was down"),
-            Self::NeverTried(member) => summary("the failure did not affect the service")
+            Self::NeverTried(member) => untested("not-affected", "the failure did not affect the service")
                 .reason(format!("in every start, the service worked without trying the dead member {member}"))
                 .hint("give the service all members; a helper in the start script, such as etcdctl, does not count"),
-            Self::NotRun => summary("not run").reason("drill stopped early, because the service is down"),
+            Self::NotRun => untested("not-run", "not run").reason("drill stopped early, because the service is down"),
         }
     }
 }
@@ -218,17 +197,17 @@ impl fmt::Display for Note {
     }
 }
 
-pub(super) fn seconds(time: Duration) -> String {
-    format!("{:.1} s", time.as_secs_f64())
-}
-
-/// Like [`seconds`], for something that did happen, and so must not be rounded to zero.
-pub(in crate::record) fn nonzero_seconds(time: Duration) -> String {
-    if time < Duration::from_millis(50) { "less than 0.1 s".into() } else { seconds(time) }
-}
-
 fn suffix(separator: &str, text: Option<&String>) -> String {
     text.map(|text| format!("{separator}{text}")).unwrap_or_default()
+}
+
+fn breach_code(breach: &Breach) -> &'static str {
+    match breach {
+        Breach::Gap(_) => "gap",
+        Breach::LateError { .. } => "late-error",
+        Breach::LongWaits { .. } => "long-waits",
+        Breach::Stuck => "stuck",
+    }
 }
 
 fn disruption_summary(breach: &Breach, cause: &Cause, late_failover: Option<Duration>, victims: &str) -> String {
@@ -293,8 +272,8 @@ fn cache_reason(sign: &CacheSign, victims: &str) -> String {
     format!("the service kept answering, but {sign} (--allow-offline accepts that)")
 }
 
-fn missing(Shortage { found, expected, length }: Shortage, what: &str) -> Wording {
-    summary(format!("{} of {expected} {what} missing", expected - found)).reason(format!(
+fn missing(code: &'static str, Shortage { found, expected, length }: Shortage, what: &str) -> Conclusion {
+    unproven(code, format!("{} of {expected} {what} missing", expected - found)).reason(format!(
         "the number of {what} on healthy members fell from {expected} to {found} for {}, and --request did not \
          notice (--allow-offline accepts that)",
         seconds(length)

@@ -37,7 +37,7 @@ impl Turn<'_, '_> {
     }
 
     pub(super) fn update_checks(&mut self, Recording { fault, seen, effect, demand, grace, .. }: &mut Recording) {
-        let start = self.execution.client.log().start;
+        let start = self.log().start;
         let end_of_grace = grace.and_then(|grace| grace.until).unwrap_or_default();
         let always = self.judge_always(Some(start + fault.earliest_recovery().max(end_of_grace)));
         let when_alone = self.judge_when_alone(start + fault.planned_end);
@@ -61,7 +61,7 @@ impl Turn<'_, '_> {
             let Some(had_quorum) = health.had_quorum(run.start, run.end) else { break };
             self.state.judged_runs += 1;
             if had_quorum && let Some(message) = run.failure.clone() {
-                let at = run.end - self.execution.client.log().start;
+                let at = run.end - self.log().start;
                 result.failed = Some(FailedCheck { check: check.kind, at, message });
                 break;
             }

@@ -42,7 +42,7 @@ impl Turn<'_, '_> {
         revisions: &RangeInclusive<i64>,
         round: &Recording,
     ) -> Result<()> {
-        let healed = self.execution.client.log().start + round.fault.recovery_start();
+        let healed = self.log().start + round.fault.recovery_start();
         let mut is_overwritten = false;
         while healed.elapsed() < round.limits.for_recovery() {
             // A request that has changed its own key gets this time to finish.

@@ -17,6 +17,7 @@ mod warm_up;
 mod watches;
 
 use std::collections::BTreeMap;
+use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -31,7 +32,7 @@ use super::plan::Plan;
 use crate::drill::evidence::Pace;
 use crate::drill::lab::{Etcd, GrantedLease, LeaseId};
 use crate::drill::options::BASELINE_KIND;
-use crate::drill::service::{Client, NotStopped, ResourceUse};
+use crate::drill::service::{Client, Log, NotStopped, ResourceUse};
 use crate::drill::stage::{Execution, RoundContext};
 use crate::record::outcome::{Note, Outcome};
 use crate::record::{RoundReport, RoundResult};
@@ -182,6 +183,10 @@ impl<'a> EtcdRounds<'a> {
 }
 
 impl Turn<'_, '_> {
+    fn log(&self) -> MutexGuard<'_, Log> {
+        self.execution.client.log()
+    }
+
     fn run(mut self) -> Result<RoundReport> {
         let report = RoundReport { kind: self.plan.name, ..self.run_and_record()? };
         // The service may have failed because the cluster broke, and there may be no later round to notice that.
@@ -206,7 +211,7 @@ impl Turn<'_, '_> {
         let report = self.run_attempts();
         self.execution.client.may_exit = false;
         self.spare_requests_for(Duration::ZERO);
-        let trace = self.execution.client.log().trace.clone();
+        let trace = self.log().trace.clone();
         let healed = self.execution.context.heal();
         let log = self.execution.record(&trace);
         let mut report = report?;
@@ -232,8 +237,8 @@ impl Turn<'_, '_> {
             _ if has_not_recovered || report.result == RoundResult::Failed => Condition::Damaged,
             _ => return Ok(report),
         };
-        details.first_message = self.execution.client.log().first_message();
-        details.last_messages = self.execution.client.log().last_messages();
+        details.first_message = self.log().first_message();
+        details.last_messages = self.log().last_messages();
         if details.last_messages.iter().any(|message| message.contains("invalid auth token")) {
             details.notes.push(Note::TokenRejected);
         }

@@ -62,7 +62,7 @@ impl Turn<'_, '_> {
 
     fn is_old_run_alive(&mut self) -> Result<bool> {
         self.observe_for(self.state.pace.stall())?;
-        Ok(self.execution.client.log().sockets.has_peer_answered())
+        Ok(self.log().sockets.has_peer_answered())
     }
 
     /// The service's leases end too, so that the next run does not wait for its own lock.
@@ -83,7 +83,7 @@ impl Turn<'_, '_> {
         let mut starts = 1;
         loop {
             let at = self.execution.client.sample()?;
-            self.execution.client.log().keep_next_message();
+            self.log().keep_next_message();
             self.execution.client.start_again();
             if !self.works_without_trying(victims, at, start_time)? {
                 return Ok(Executed {

@@ -30,57 +30,46 @@ const FLAP: FlapSchedule = FlapSchedule {
 /// The shortest time for which a member stays down in a rolling restart.
 const UPGRADE_TIME: Duration = Duration::from_secs(2);
 
-/// A failure whose slow part is done.
-pub(super) enum Staged {
-    Rules(Prepared),
-    RulesAndStart(Prepared),
-    Node(Verb),
-    Roll,
-}
-
 impl Turn<'_, '_> {
-    pub(super) fn stage_failure(&mut self, victims: &[String]) -> Result<Staged, Stop> {
-        Ok(match self.plan.failure {
-            Failure::Fault(kind) => Staged::Rules(self.prepare(self.fault_on_service(kind, victims), None)?),
-            Failure::Flap(kind) => Staged::Rules(self.prepare(self.fault_on_service(kind, victims), Some(FLAP))?),
-            Failure::StartUnder(kind) => {
-                Staged::RulesAndStart(self.prepare(self.fault_on_service(kind, victims), None)?)
+    /// Does the slow part of the failure ahead of its time. `None` if it needs no rules.
+    pub(super) fn prepare_failure(&mut self, victims: &[String]) -> Result<Option<Prepared>, Stop> {
+        let subject = match self.plan.failure {
+            Failure::Fault(kind) | Failure::Flap(kind) | Failure::StartUnder(kind) => {
+                self.fault_on_service(kind, victims)
             }
-            Failure::Isolate => Staged::Rules(self.prepare(self.isolation_of(victims)?, None)?),
+            Failure::Isolate => self.isolation_of(victims)?,
+            Failure::Unplug if self.shares_host_with_service(victims)? => {
+                return Err(Outcome::LeaderIsLocal(victims.join(", ")).into());
+            }
             Failure::Unplug => {
-                if self.shares_host_with_service(victims)? {
-                    return Err(Outcome::LeaderIsLocal(victims.join(", ")).into());
-                }
-                let peers = victims.iter().map(|member| PeerSpec::named(member, None)).collect();
-                Staged::Rules(self.prepare(self.dead_host_on(victims, peers), None)?)
+                self.dead_host_on(victims, victims.iter().map(|member| PeerSpec::named(member, None)).collect())
             }
-            Failure::Node(verb) => Staged::Node(verb),
-            Failure::Roll => Staged::Roll,
-        })
-    }
+            Failure::Node(_) | Failure::Roll => return Ok(None),
+        };
 
-    fn prepare(&mut self, subject: Subject, flap: Option<FlapSchedule>) -> Result<Prepared, Stop> {
         let is_on_users_members = self.plan.effect().is_real() && !self.state.etcd.is_private();
-        match self.execution.prepare_rules(subject, flap) {
+        match self.execution.prepare_rules(subject, (self.plan.effect() == Effect::Flapping).then_some(FLAP)) {
             // For example, the login to a member may fail, or the fault would cut it.
             Err(error) if is_on_users_members && !self.execution.context.cancel.is_cancelled() => {
                 Err(Outcome::Unavailable(format!("{error:#}")).into())
             }
-            prepared => Ok(prepared?),
+            prepared => Ok(Some(prepared?)),
         }
     }
 
-    pub(super) fn cause(&mut self, failure: Staged, victims: &[String]) -> Result<Executed, Stop> {
+    pub(super) fn cause_failure(&mut self, rules: Option<Prepared>, victims: &[String]) -> Result<Executed, Stop> {
         let mut executed = Executed { at: self.execution.client.sample()?, ..Executed::default() };
-        match failure {
-            Staged::Rules(rules) => executed.at = self.commit(rules)?,
-            Staged::RulesAndStart(rules) => {
-                self.stop_service()?;
-                self.commit(rules)?;
-                executed = self.start_service(victims)?;
-            }
-            Staged::Node(verb) => self.apply(verb, victims)?,
-            Staged::Roll => self.roll(victims)?,
+        if self.plan.starts_service() {
+            self.stop_service()?;
+        }
+        if let Some(rules) = rules {
+            executed.at = self.execution.commit_rules(self.plan.name, rules)? - self.log().start;
+        }
+        match self.plan.failure {
+            Failure::StartUnder(_) => executed = self.start_service(victims)?,
+            Failure::Node(verb) => self.apply(verb, victims)?,
+            Failure::Roll => self.roll(victims)?,
+            Failure::Fault(_) | Failure::Flap(_) | Failure::Isolate | Failure::Unplug => {}
         }
         Ok(executed)
     }
@@ -100,11 +89,6 @@ impl Turn<'_, '_> {
             Step::Restore => self.restore()?,
         }
         Ok(executed)
-    }
-
-    fn commit(&mut self, rules: Prepared) -> Result<Duration> {
-        let time = self.execution.commit_rules(self.plan.name, rules)?;
-        Ok(time - self.execution.client.log().start)
     }
 
     fn isolation_of(&self, victims: &[String]) -> Result<Subject> {
@@ -262,7 +246,7 @@ impl Turn<'_, '_> {
         let found = health
             .quorum_found(start)
             .with_context(|| format!("etcd has no quorum after its restart: {}", health.summary()))?;
-        let returned = found - self.execution.client.log().start;
+        let returned = found - self.log().start;
         self.execution.marks.push((returned, "quorum"));
         Ok(returned)
     }

@@ -24,7 +24,7 @@ impl Turn<'_, '_> {
             working_since = self.measure_start(working_since)?;
         }
         let before = self.survey(working_since)?;
-        let prints_error_words_normally = self.execution.client.log().missed_error.is_some();
+        let prints_error_words_normally = self.log().missed_error.is_some();
 
         let mut round = self.begin_failure(before, working_since)?;
         self.hold_failure(&mut round)?;
@@ -34,7 +34,7 @@ impl Turn<'_, '_> {
         self.end_failure(&mut round)?;
         self.await_recovery(&mut round, missed_write)?;
         if !prints_error_words_normally {
-            round.fault.missed_error.clone_from(&self.execution.client.log().missed_error);
+            round.fault.missed_error.clone_from(&self.log().missed_error);
         }
         self.revoke_leases_and_count_events(&mut round)?;
 
@@ -49,7 +49,7 @@ impl Turn<'_, '_> {
             && round.demand == Demand::Failover
             && !self.is_turn_of_unused_member(&round)
         {
-            let healed = self.execution.client.log().start + round.fault.recovery_start();
+            let healed = self.log().start + round.fault.recovery_start();
             self.state.left.extend(round.before.roles.members.into_iter().map(|member| (member, healed)));
         }
         self.execution.mark(&round.fault, round.pace, &report);
@@ -69,12 +69,12 @@ impl Turn<'_, '_> {
             self.execute(step, victims)?;
         }
         self.steer_checks_away_from(victims)?;
-        let failure = self.stage_failure(victims)?;
+        let rules = self.prepare_failure(victims)?;
         self.require_steady_start(victims, working_since)?;
 
-        self.execution.client.log().keep_next_message();
+        self.log().keep_next_message();
         let requested = self.execution.client.sample()?;
-        let executed = self.cause(failure, victims)?;
+        let executed = self.cause_failure(rules, victims)?;
         let completed = self.execution.client.sample()?;
         if self.plan.end.contains(&Step::EndLeases) {
             self.remember_leases()?;
@@ -125,7 +125,7 @@ impl Turn<'_, '_> {
     fn require_steady_start(&mut self, victims: &[String], working_since: Duration) -> Result<(), Stop> {
         let leader = self.wait_for_steady_cluster()?.ok_or(Stop::Retry)?;
         self.require_no_late_damage(working_since)?;
-        let has_error = self.execution.client.log().trace.first_error(working_since).is_some();
+        let has_error = self.log().trace.first_error(working_since).is_some();
         let has_wrong_leader = if victims.contains(&leader) {
             self.plan.preparations.contains(&Step::MoveLeader)
         } else {
@@ -135,7 +135,7 @@ impl Turn<'_, '_> {
     }
 
     fn hold_failure(&mut self, round: &mut Recording) -> Result<()> {
-        let limit = self.execution.client.log().start + round.fault.injected + round.limits.for_gaps();
+        let limit = self.log().start + round.fault.injected + round.limits.for_gaps();
         if self.plan.leaves_service_alone()
             && let Some(check) = &mut self.execution.client.when_alone
         {
@@ -152,7 +152,7 @@ impl Turn<'_, '_> {
     }
 
     fn note_resources(&self, round: &mut Recording) {
-        let log = self.execution.client.log();
+        let log = self.log();
         // A service that keeps being restarted is busy for that reason.
         if log.last_exit.is_none()
             && let Some(usual) = self.state.usual_resources
@@ -165,14 +165,14 @@ impl Turn<'_, '_> {
     fn end_failure(&mut self, round: &mut Recording) -> Result<(), Stop> {
         let victims = &round.before.roles.members.clone();
         let etcd = self.state.etcd;
-        let ended = self.execution.client.log().sockets.ended_connections();
+        let ended = self.log().sockets.ended_connections();
         if etcd.is_private()
             && let Err(error) = etcd.drop_connections(victims, &ended)
         {
             self.execution.context.record.note(format!("etcd may count watches that have ended: {error:#}"));
         }
 
-        let connected = connected(etcd, &self.execution.client.log());
+        let connected = connected(etcd, &self.log());
         for member in &round.before.roles.members_in_use {
             if victims.contains(member) && !connected.contains(member) {
                 self.state.left.insert(member.clone(), Instant::now());
@@ -189,7 +189,7 @@ impl Turn<'_, '_> {
         }
         if round.effect.is_real() {
             self.state.disturbed = Instant::now();
-        } else if self.has_rules_on_host() && self.execution.client.log().has_new_address {
+        } else if self.has_rules_on_host() && self.log().has_new_address {
             let text = "the container restarted with another address; give it a fixed one";
             round.fault.evidence.early_ends.insert(Cause::Restarted.with(text));
         }
@@ -258,7 +258,7 @@ impl Turn<'_, '_> {
     }
 
     fn copy_observations(&self, round: &mut Recording) {
-        let log = self.execution.client.log();
+        let log = self.log();
         round.fault.end = self.execution.client.last_poll;
         round.seen.trace = log.trace.clone();
         round.seen.sockets = log.sockets.clone();
@@ -269,7 +269,7 @@ impl Turn<'_, '_> {
         let health = self.state.health;
         // A rolling restart has confirmed each of its stops.
         if round.fault.healed.is_none() && round.effect != Effect::Rolling {
-            let start = self.execution.client.log().start;
+            let start = self.log().start;
             let confirmed = health.confirmation(round.effect, &round.before.roles.members, start + round.fault.active);
             round.confirmed = confirmed.map(|at| at - start).ok_or_else(|| health.summary());
         }

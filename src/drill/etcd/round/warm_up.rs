@@ -60,7 +60,7 @@ impl Turn<'_, '_> {
         let working_since = self.wait_until_working(Duration::ZERO, timeout)?;
         self.require_no_late_damage(Duration::ZERO)?;
 
-        let (_, errors) = self.execution.client.log().trace.counts();
+        let (_, errors) = self.log().trace.counts();
         let damage = match working_since {
             Some(since) if errors <= MAX_STRAY_ERRORS => return Ok(since),
             Some(_) => format!("the service had {errors} errors: {}", self.last_error()),
@@ -113,7 +113,7 @@ impl Turn<'_, '_> {
         };
         let streak = self.execution.wait_until_working(pace, since, timeout, gives_up)?;
 
-        let paused = self.execution.client.log().trace.pauses.total();
+        let paused = self.log().trace.pauses.total();
         if paused > limits.timeout {
             return Err(Outcome::Paused(paused).into());
         }
@@ -125,7 +125,7 @@ impl Turn<'_, '_> {
         let start = self.execution.client.now();
         let Some(since) = self.wait_until_working(start, timeout)? else { return Ok(None) };
 
-        let working_since = self.execution.client.log().start + since;
+        let working_since = self.log().start + since;
         let mut is_sound = true;
         self.execution.wait_for_client(|client: &Client| {
             let Some(always) = &client.always else { return true };
@@ -152,7 +152,7 @@ impl Turn<'_, '_> {
 
     /// Reports a failure of `--always` since the previous round, or an exit after `since`.
     pub(super) fn require_no_late_damage(&mut self, since: Duration) -> Result<(), Stop> {
-        let exit = exit(&self.execution.client.log(), since);
+        let exit = exit(&self.log(), since);
         let damage = match (exit, self.judge_always(None).failed) {
             (Some(exit), _) if !self.execution.options.limits.allows_restart => format!("the service {exit}"),
             (_, Some(FailedCheck { check, message, .. })) => format!("{} failed: {message}", check.option()),
@@ -178,14 +178,14 @@ impl Turn<'_, '_> {
         let mut roles = self.wait_for_members_in_use(working_since)?;
         let mut unused = etcd.names();
         unused.retain(|member| !roles.members_in_use.contains(member));
-        let with_watch = self.state.members_with_watch(&self.execution.client.log(), working_since);
+        let with_watch = self.state.members_with_watch(&self.log(), working_since);
         // A connection that looks idle may carry a watch without events.
         roles.members_in_use.extend(roles.idle_members.extract_if(.., |member| with_watch.contains(member)));
 
         roles.members = match self.plan.victims {
             Victims::All => etcd.names(),
             _ if roles.members_in_use.is_empty() => {
-                let contacts = self.execution.client.log().sockets.other_contacts(Duration::ZERO);
+                let contacts = self.log().sockets.other_contacts(Duration::ZERO);
                 let contacts = (!contacts.is_empty()).then(|| describe_contacts(&contacts));
                 return Err(Outcome::EtcdUnused { window: self.execution.options.down, contacts }.into());
             }
@@ -235,7 +235,7 @@ impl Turn<'_, '_> {
 
     /// The members in use: first those with a busy watch, then those with a quiet one, and each by their traffic.
     fn busiest_first(&self, roles: &MemberRoles, with_watch: &[String]) -> Vec<String> {
-        let log = self.execution.client.log();
+        let log = self.log();
         let mut members = roles.members_in_use.clone();
         members.sort_by_cached_key(|member| {
             let traffic = log.sockets.count_receipts(&self.state.etcd.endpoints_of(std::slice::from_ref(member)));

@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use super::recording::{Answer, Check, PairRecording, Span, other, span_of};
-use crate::record::outcome::PairOutcome;
 
 /// A no is slow if it takes this much longer than one and a half times the expected time.
 const SLOW_MARGIN: Duration = Duration::from_millis(75);
@@ -17,8 +16,8 @@ const MAX_BUSY_TIME: Duration = Duration::from_millis(500);
 const MIN_SLOW_TIME: Duration = Duration::from_secs(2);
 
 impl PairRecording {
-    /// Finds a victim whose checks were slow while the other copy led, or was slow too.
-    pub(super) fn unseen_step_down(&self) -> Option<PairOutcome> {
+    /// Finds a victim whose checks were slow while the other copy led, or was slow too. Also returns for how long.
+    pub(super) fn unseen_step_down(&self) -> Option<(usize, Duration)> {
         for copy in self.victims() {
             let mut may_lead = self.copies[other(copy)].leading_spans();
             may_lead.extend(self.slow_spans(other(copy)));
@@ -26,8 +25,7 @@ impl PairRecording {
             let mut hiding = self.slow_spans(copy);
             hiding.retain(|slow| may_lead.iter().any(|span| span.overlaps(*slow)));
             if !hiding.is_empty() {
-                let length = hiding.into_iter().map(Span::length).sum();
-                return Some(PairOutcome::StepDownUnseen { copy: self.name(copy), length });
+                return Some((copy, hiding.into_iter().map(Span::length).sum()));
             }
         }
         None

@@ -209,7 +209,7 @@ fn the_hint_blames_a_shared_member_only_for_a_gap_under_the_partition() {
         let recording = with_isolated_member(strips, is_shared);
         let hint = recording.judge().hint.unwrap();
         assert!(hint.starts_with(expected), "{hint}");
-        assert_eq!((code(&recording), recording.notes()), ("no-leader", Vec::new()));
+        assert_eq!((code(&recording), recording.advise_fencing()), ("no-leader", None));
     }
 }
 
@@ -283,7 +283,7 @@ fn a_yes_just_after_the_freeze_advises_fencing() {
     for (after_resume, notes) in [("L......", 1), (".......", 0)] {
         let recording =
             round("leader-frozen", [&format!("LL|******|{after_resume}|..LLLLL"), "..|...LLL|LLLLLLL|---...."]);
-        assert_eq!((code(&recording), recording.notes().len()), ("ok", notes));
+        assert_eq!((code(&recording), recording.advise_fencing().iter().count()), ("ok", notes));
     }
 }
 

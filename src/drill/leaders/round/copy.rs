@@ -27,14 +27,14 @@ const READY_AFTER_CONNECT: Duration = Duration::from_secs(3);
 const READY_INTERVAL: Duration = Duration::from_millis(500);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(crate) struct ServiceCopy {
-    pub(crate) name: String,
+pub(super) struct ServiceCopy {
+    pub(super) name: String,
     ready: Option<RepeatedCommand>,
     /// The last run of `--ready` since [`check_readiness`](Self::check_readiness) has turned it on.
     readiness: Option<CheckRun>,
     is_checking_readiness: bool,
     /// Dropped after the check, because it removes the check's containers too.
-    service: RunningService,
+    pub(super) service: RunningService,
     id: ServiceId,
     /// Dropped after the processes, which are in its observer's cgroup.
     launcher: Launcher,
@@ -45,12 +45,12 @@ pub(crate) struct ServiceCopy {
     answers: Option<BTreeMap<SocketAddr, usize>>,
     next_sample: Instant,
     /// Whether processes were still running after one of its exits.
-    pub(crate) has_left_processes: bool,
+    pub(super) has_left_processes: bool,
 }
 
 impl ServiceCopy {
     /// Does not start the copy. It writes to the transcript of `round_log`.
-    pub(crate) fn prepare(
+    pub(super) fn prepare(
         context: &RoundContext,
         options: &PairOptions,
         etcd: &Etcd,
@@ -80,53 +80,29 @@ impl ServiceCopy {
         })
     }
 
-    pub(crate) fn log(&self) -> MutexGuard<'_, Log> {
+    pub(super) fn log(&self) -> MutexGuard<'_, Log> {
         lock(&self.log)
     }
 
-    pub(super) fn container_options(&self) -> BTreeMap<Party, String> {
-        self.service.container_options.clone()
-    }
-
-    pub(crate) fn had_container_outside(&self) -> bool {
-        self.service.had_container_outside
-    }
-
-    pub(crate) fn set_up(&mut self, command: &str, timeout: Duration, cancel: &CancelToken) -> Result<()> {
+    pub(super) fn set_up(&mut self, command: &str, timeout: Duration, cancel: &CancelToken) -> Result<()> {
         self.launcher.set_up(command, timeout, &self.log, cancel)
     }
 
-    pub(crate) fn start(&mut self) -> Result<()> {
+    pub(super) fn start(&mut self) -> Result<()> {
         // The traffic of the previous run must not count for this one.
         self.sample()?;
         self.connected = None;
         self.check_readiness(false);
-
-        let log = Arc::clone(&self.log);
-        self.service.start(&mut self.launcher, move |stream, line, is_complete| {
-            let mut log = lock(&log);
-            let now = log.start.elapsed();
-            log.add_line(now, stream, line, is_complete);
-        })?;
-        Ok(())
+        self.service.start(&mut self.launcher, &self.log).map(drop)
     }
 
-    pub(crate) fn stop(&mut self) -> Result<()> {
-        self.service.stop().map(drop)
-    }
-
-    /// Kills all of its processes and containers.
-    pub(crate) fn kill(&mut self) -> Result<()> {
-        self.service.kill().map(drop)
-    }
-
-    pub(crate) fn set_frozen(&self, is_frozen: bool) -> Result<()> {
+    pub(super) fn set_frozen(&self, is_frozen: bool) -> Result<()> {
         self.id.cgroups().set_frozen(is_frozen)
     }
 
     /// If the command has exited, kills the processes that it has left, as systemd and container engines do, and
     /// describes the exit.
-    pub(crate) fn take_exit(&mut self) -> Result<Option<String>> {
+    pub(super) fn take_exit(&mut self) -> Result<Option<String>> {
         let Some(code) = self.service.exit()? else { return Ok(None) };
         self.has_left_processes |= !self.id.cgroups().workload()?.is_empty();
         let printed = self.service.kill()?.unwrap_or_default();
@@ -138,7 +114,7 @@ impl ServiceCopy {
     }
 
     /// Looks for its first connection to etcd, counts etcd's answers, and runs `--ready` if that is on.
-    pub(crate) fn poll(&mut self) -> Result<()> {
+    pub(super) fn poll(&mut self) -> Result<()> {
         let needs_samples = self.connected.is_none() || self.answers.is_some();
         if needs_samples && self.is_running() && Instant::now() >= self.next_sample {
             self.sample()?;
@@ -158,7 +134,7 @@ impl ServiceCopy {
     }
 
     /// Adds its traffic since the last sample to the log.
-    pub(crate) fn sample(&mut self) -> Result<()> {
+    pub(super) fn sample(&mut self) -> Result<()> {
         let sample = self.launcher.observer.sample()?;
         let answered = sample.exchanges.iter().filter(|exchange| exchange.is_peer && exchange.flow != Flow::Sent);
         let endpoints: BTreeSet<_> = answered.map(|exchange| exchange.contact.endpoint).collect();
@@ -179,13 +155,13 @@ impl ServiceCopy {
     }
 
     /// Earlier traffic does not count.
-    pub(crate) fn start_counting_answers(&mut self) -> Result<()> {
+    pub(super) fn start_counting_answers(&mut self) -> Result<()> {
         self.sample()?;
         self.answers = Some(BTreeMap::new());
         Ok(())
     }
 
-    pub(crate) fn finish_counting_answers(&mut self) -> Result<BTreeMap<SocketAddr, usize>> {
+    pub(super) fn finish_counting_answers(&mut self) -> Result<BTreeMap<SocketAddr, usize>> {
         self.sample()?;
         Ok(self.answers.take().unwrap_or_default())
     }
@@ -195,12 +171,12 @@ impl ServiceCopy {
     }
 
     /// Whether its current or last run has reached etcd.
-    pub(crate) fn has_connected(&self) -> bool {
+    pub(super) fn has_connected(&self) -> bool {
         self.connected.is_some()
     }
 
     /// Turns `--ready` on or off. Each change forgets the earlier runs.
-    pub(crate) fn check_readiness(&mut self, is_on: bool) {
+    pub(super) fn check_readiness(&mut self, is_on: bool) {
         if let Some(ready) = &mut self.ready
             && is_on != self.is_checking_readiness
         {
@@ -211,7 +187,7 @@ impl ServiceCopy {
     }
 
     /// `None` if it is ready.
-    pub(crate) fn reason_for_not_ready(&self) -> Option<String> {
+    pub(super) fn reason_for_not_ready(&self) -> Option<String> {
         if !self.is_running() {
             return Some("it is not running".into());
         }

@@ -19,7 +19,7 @@ use crate::linux::thread::{lock, on_own_thread};
 const INTERVAL: Duration = Duration::from_millis(250);
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) struct LeadsCheck {
+pub(super) struct LeadsCheck {
     command: RepeatedCommand,
     launcher: Launcher,
     log: Arc<Mutex<Log>>,
@@ -29,8 +29,8 @@ pub(crate) struct LeadsCheck {
 }
 
 impl LeadsCheck {
-    pub(crate) fn new(context: &RoundContext, command: &str, host: &ServiceHost, copy: &ServiceCopy) -> Result<Self> {
-        let options = copy.container_options();
+    pub(super) fn new(context: &RoundContext, command: &str, host: &ServiceHost, copy: &ServiceCopy) -> Result<Self> {
+        let options = copy.service.container_options.clone();
         let mut launcher = on_own_thread("check", || launcher_on(context, host, options))?;
         launcher.observes_checks = true;
         let mut command = RepeatedCommand::new(command, INTERVAL, TIMEOUT);
@@ -38,14 +38,14 @@ impl LeadsCheck {
         Ok(Self { command, launcher, log: Arc::clone(&copy.log), last_answer: None, has_said_yes: false })
     }
 
-    pub(crate) fn start_if_due(&mut self) -> Result<()> {
+    pub(super) fn start_if_due(&mut self) -> Result<()> {
         if self.command.is_due() {
             self.command.spawn(&mut self.launcher, |_, _, _| {})?;
         }
         Ok(())
     }
 
-    pub(crate) fn take_ended_run(&mut self) -> Result<Option<CheckRun>> {
+    pub(super) fn take_ended_run(&mut self) -> Result<Option<CheckRun>> {
         let Some(run) = self.command.take_ended_run(&self.launcher)? else { return Ok(None) };
         self.write_change(&run);
 
@@ -83,7 +83,7 @@ impl LeadsCheck {
 }
 
 impl CheckRun {
-    pub(crate) fn answer(&self) -> Answer {
+    pub(super) fn answer(&self) -> Answer {
         match self.failure {
             None => Answer::Yes,
             Some(_) if self.has_timed_out => Answer::Timeout,

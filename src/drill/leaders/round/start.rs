@@ -161,8 +161,8 @@ impl PairRound<'_> {
         let copy = &mut self.copies[copy];
         // The error must not be replaced by one of these.
         let _ = copy.sample();
-        let _ = copy.stop();
-        let symptoms = Symptoms { log: &copy.log(), had_container_outside: copy.had_container_outside() };
+        let _ = copy.service.stop();
+        let symptoms = Symptoms { log: &copy.log(), had_container_outside: copy.service.had_container_outside };
         symptoms.explain(self.context, self.etcd, problem)
     }
 

@@ -173,7 +173,7 @@ impl PairRound<'_> {
         let now = self.journal.now();
         self.journal.lock().kill.start = now;
         self.journal.lock().copies[leader].begin_downtime(now);
-        self.copies[leader].kill()?;
+        self.copies[leader].service.kill()?;
         self.record_action(leader, Verb::Kill.name());
         self.phase(&format!("killed the leader {}; waiting for the takeover", self.name(leader)));
         if !self.await_leader()? {

@@ -17,7 +17,7 @@ impl Evidence<'_> {
     }
 
     /// Whether the client has had less time under the fault than it may take. After `--down`, only a pause causes that.
-    pub(crate) fn is_within_notice_limit(&self) -> bool {
+    pub(super) fn is_within_notice_limit(&self) -> bool {
         self.since_injection(self.fault.ended()) < self.limits.notice
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
-use super::{Attempt, Turn};
+use super::Turn;
 use crate::drill::evidence::{Assume, Evidence, FaultHistory, Pace, RELIABLY_INTERRUPTIBLE};
 use crate::drill::options::{DrillKind, Judge, Limits};
 use crate::drill::peer::judge::{skipped, unobserved};
@@ -44,49 +44,46 @@ fn evidence<'a>(log: &'a Log, fault: &'a FaultHistory, pace: Pace, limits: Limit
 }
 
 impl Turn<'_> {
-    pub(super) fn with_fault(&mut self, kind: DrillKind, pace: Pace) -> Result<Attempt> {
-        let is_command = self.execution.client.log().judge == Some(Judge::ExitCode);
+    /// `None` if a role has moved.
+    pub(super) fn with_fault(&mut self, kind: DrillKind, pace: Pace) -> Result<Option<RoundReport>> {
+        let is_command = self.log().judge == Some(Judge::ExitCode);
         self.execution.client.samples_densely = is_command;
         let working_since = self.warm_up(pace)?;
         if self.has_role_moved()? {
             self.execution.phase("a role has moved to another node; starting again");
-            return Ok(Attempt::RoleMoved);
+            return Ok(None);
         }
-        let report = match working_since {
-            Some(working_since) => self.test_working_client(kind, pace, working_since)?,
-            None => self.report_not_working(kind)?,
-        };
-        Ok(Attempt::Finished(Box::new(report)))
+        match working_since {
+            Some(working_since) => self.test_working_client(kind, pace, working_since).map(Some),
+            None => self.report_not_working(kind).map(Some),
+        }
     }
 
     fn test_working_client(&mut self, kind: DrillKind, pace: Pace, working_since: Duration) -> Result<RoundReport> {
-        let is_command = self.execution.client.log().judge == Some(Judge::ExitCode);
+        let is_command = self.log().judge == Some(Judge::ExitCode);
         if is_command && kind.can_hang_client() && !self.measure_connection_lifetime()? {
-            return Ok(unobserved(kind, &self.execution.client.log().trace));
+            return Ok(unobserved(kind, &self.log().trace));
         }
 
         // A command or a service has a connection that could be forgotten only if it was seen to keep one.
         let is_optional = kind == DrillKind::Forgotten
             && self.round.options.gate.may_skip_forgotten()
-            && self.execution.client.log().judge != Some(Judge::Lines);
+            && self.log().judge != Some(Judge::Lines);
         let longest_connection = {
-            let sockets = &self.execution.client.log().sockets;
+            let sockets = &self.log().sockets;
             sockets.oldest_connection_age().max(sockets.longest_closed_lifetime())
         };
-        if is_optional
-            && longest_connection < SHORTEST_INTERRUPTIBLE
-            && self.execution.client.log().sockets.has_contacted_peer()
-        {
+        if is_optional && longest_connection < SHORTEST_INTERRUPTIBLE && self.log().sockets.has_contacted_peer() {
             return Ok(skipped(kind));
         }
         // Words that look like errors mean nothing if the client also prints them while it works.
-        let prints_error_words_normally = self.execution.client.log().missed_error.is_some();
+        let prints_error_words_normally = self.log().missed_error.is_some();
         let (mut fault, counted_faults) = self.begin_failure(kind, pace, working_since)?;
         let last_success = self.hold_then_heal(&mut fault, pace)?;
         self.wait_for_recovery(&mut fault, pace)?;
 
         let (trace, sockets) = {
-            let log = self.execution.client.log();
+            let log = self.log();
             fault.missed_error = log.missed_error.clone().filter(|_| !prints_error_words_normally);
             (log.trace.clone(), log.sockets.clone())
         };
@@ -136,15 +133,13 @@ impl Turn<'_> {
     /// Also returns the number of faults that it has injected.
     fn begin_failure(&mut self, kind: DrillKind, pace: Pace, working_since: Duration) -> Result<(FaultHistory, usize)> {
         let main = self.round.faults().swap_remove(0);
-        let contacts = self.execution.client.log().sockets.peer_contacts(working_since);
+        let contacts = self.log().sockets.peer_contacts(working_since);
         let endpoints: Vec<_> =
             contacts.iter().filter(|contact| contact.proto == Proto::Tcp).map(|contact| contact.endpoint).collect();
         let prelude = self.round.prelude(&endpoints);
         let (first, title) = prelude.as_ref().map_or((&main, kind.name()), |prelude| (prelude, prelude.kind.verb()));
         let Injection { mid_run, requested, injected, active } = self.inject(first, title, Some(pace))?;
-        if let Some((_, error)) =
-            self.execution.client.log().trace.first_error(working_since).filter(|(at, _)| *at < requested)
-        {
+        if let Some((_, error)) = self.log().trace.first_error(working_since).filter(|(at, _)| *at < requested) {
             bail!("the client reported an error just before {}: {error}", kind.name());
         }
         let mut fault = FaultHistory::new(kind, working_since, self.round.options.down, [requested, injected, active]);
@@ -168,8 +163,7 @@ impl Turn<'_> {
         })?;
 
         let power_loss = POWER_LOSS.min(down / 2);
-        let relies_on_tcp =
-            evidence(&self.execution.client.log(), fault, pace, self.round.options.limits).relies_on_tcp_to_notice();
+        let relies_on_tcp = evidence(&self.log(), fault, pace, self.round.options.limits).relies_on_tcp_to_notice();
         if !relies_on_tcp {
             // A client that gives up its connection opens a new one, whose handshake can then be lost as well.
             self.execution.wait(|log, now| log.trace.pauses.unpaused(active, now) >= down)?;
@@ -190,7 +184,7 @@ impl Turn<'_> {
             fault.end = now;
             evidence(log, fault, pace, limits).is_fault_over()
         })?;
-        let last_success = self.execution.client.log().last_success();
+        let last_success = self.log().last_success();
         if let Some(boot) = self.round.faults().get(1) {
             fault.healed = Some(self.inject(boot, boot.kind.verb(), None)?.requested);
         } else if is_healed {
@@ -234,16 +228,16 @@ impl Turn<'_> {
         let committed = context.faults.commit(&context.step, title, prepared)?;
         drop(injecting);
         self.execution.client.samples_densely = false;
-        let injected = (committed - self.execution.client.log().start).max(requested);
+        let injected = (committed - self.log().start).max(requested);
         Ok(Injection { mid_run, requested, injected, active: self.execution.client.sample()? })
     }
 
     /// A fault between two runs would test only how a command connects. So this waits until its connection to the peer
     /// has lasted about half as long as the earlier ones. Returns [`FaultHistory::mid_run`].
     fn wait_for_middle_of_run(&mut self, pace: Pace) -> Result<Option<Duration>> {
-        let life = self.execution.client.log().sockets.longest_closed_lifetime();
+        let life = self.log().sockets.longest_closed_lifetime();
         let start = self.execution.client.now();
-        if life < SHORTEST_INTERRUPTIBLE || self.execution.client.log().judge != Some(Judge::ExitCode) {
+        if life < SHORTEST_INTERRUPTIBLE || self.log().judge != Some(Judge::ExitCode) {
             return Ok(None);
         }
 

@@ -7,14 +7,14 @@ mod warm_up;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 
 use anyhow::Result;
 
 use super::plan::Round;
 use crate::cluster::Aliases;
 use crate::drill::options::{DrillKind, Options};
-use crate::drill::service::{Overlap, RunningService, Setup};
+use crate::drill::service::{Log, Overlap, RunningService, Setup};
 use crate::drill::stage::{Baseline, Execution, RoundContext};
 use crate::inject::Sockets;
 use crate::linux::thread::lock;
@@ -44,23 +44,15 @@ struct Turn<'a> {
     netlink_sockets: Sockets,
 }
 
-enum Attempt {
-    Finished(Box<RoundReport>),
-    /// A role has moved while the client warmed up.
-    RoleMoved,
-}
-
 impl Round<'_> {
     /// The round without a fault must run first.
     pub(super) fn run(&self, context: &RoundContext, shared: &Shared) -> Result<RoundReport> {
         for _ in 0..MAX_ATTEMPTS {
             let (options, roles) = resolve_roles(context.setup)?;
-            if let Attempt::Finished(report) =
-                (Round { options: &options, ..*self }).attempt(context, shared, &roles)?
-            {
+            if let Some(report) = (Round { options: &options, ..*self }).attempt(context, shared, &roles)? {
                 shared.has_failed_round.fetch_or(report.result == RoundResult::Failed, Ordering::Relaxed);
                 let roles = roles.iter().map(|(role, nodes)| (role.to_owned(), nodes.to_vec())).collect();
-                return Ok(RoundReport { roles, ..*report });
+                return Ok(RoundReport { roles, ..report });
             }
         }
         Ok(RoundReport {
@@ -72,7 +64,8 @@ impl Round<'_> {
         })
     }
 
-    fn attempt(&self, context: &RoundContext, shared: &Shared, roles: &Aliases) -> Result<Attempt> {
+    /// `None` if a role has moved while the client warmed up.
+    fn attempt(&self, context: &RoundContext, shared: &Shared, roles: &Aliases) -> Result<Option<RoundReport>> {
         let options = self.options;
         let baseline = shared.baseline.get();
         let faults = {
@@ -99,14 +92,14 @@ impl Round<'_> {
             Some((kind, baseline)) => turn.with_fault(kind, baseline.pace),
             None => turn.execution.without_fault(options.down).map(|(found, report)| {
                 shared.baseline.get_or_init(|| found);
-                Attempt::Finished(Box::new(report))
+                Some(report)
             }),
         };
 
         // What the client prints when it is terminated does not count.
         let trace = turn.execution.client.log().trace.clone();
         let ended = context.heal().and(turn.execution.client.end());
-        if !matches!(result, Ok(Attempt::RoleMoved)) {
+        if !matches!(result, Ok(None)) {
             turn.execution.record(&trace);
         }
         result.and_then(|attempt| ended.map(|()| attempt))
@@ -114,6 +107,10 @@ impl Round<'_> {
 }
 
 impl Turn<'_> {
+    fn log(&self) -> MutexGuard<'_, Log> {
+        self.execution.client.log()
+    }
+
     fn has_role_moved(&self) -> Result<bool> {
         Ok(!self.roles.is_empty() && resolve_roles(self.execution.context.setup)?.1 != *self.roles)
     }

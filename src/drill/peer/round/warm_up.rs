@@ -22,7 +22,7 @@ impl Turn<'_> {
             since = self.execution.follow_to_peer(pace, since)?;
         }
         self.wait_for_slow_traffic(pace, since)?;
-        if !self.execution.client.log().sockets.has_contacted_peer() {
+        if !self.log().sockets.has_contacted_peer() {
             self.execution.client.unfollow()?;
         }
         let are_restarts_futile = lock(&self.shared.unused_peers).contains(&self.round.options.peers());
@@ -42,7 +42,7 @@ impl Turn<'_> {
     /// Only repeated traffic shows whether a connection carries requests or a stream. A stream can be much slower than
     /// the client's output, but the round without a fault has seen each of them repeat within `--down`.
     fn wait_for_repeated_traffic(&mut self, pace: Pace, since: Duration) -> Result<()> {
-        let judge = self.execution.client.log().judge;
+        let judge = self.log().judge;
         if judge == Some(Judge::ExitCode) {
             return Ok(());
         }
@@ -83,7 +83,7 @@ impl Turn<'_> {
 
     /// An endpoint that the client has contacted since then, if it has not contacted the peer.
     fn only_other_contact(&self, since: Duration) -> Option<SocketAddr> {
-        let sockets = &self.execution.client.log().sockets;
+        let sockets = &self.log().sockets;
         let other = sockets.other_contacts(since).pop_first()?;
         sockets.peer_contacts(since).is_empty().then_some(other.endpoint)
     }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# `playdead drill --etcd` with the agent of examples/agent. `src/drill/judge/tests/etcd.rs` covers the exact limits,
-# and `src/cli/commands/drill/replay_tests.rs` the verdicts of recorded drills. These tests cover what the runner does.
+# `playdead drill --etcd` with the agent of examples/agent. `src/drill/tests/etcd.rs` covers the exact limits,
+# and `src/drill/tests/etcd_replay.rs` the verdicts of recorded drills. These tests cover what the runner does.
 
 source "$TESTS/kit/src/etcd_drill.sh"
 source "$TESTS/kit/src/sudo.sh"

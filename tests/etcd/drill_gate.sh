@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What CI reads of `playdead drill --etcd`: its exit code and its record. `src/drill/gate.rs` has the other cases.
+# What CI reads of `playdead drill --etcd`: its exit code and its record. `src/drill/options/gate.rs` has the rest.
 
 source "$TESTS/kit/src/etcd_drill.sh"
 

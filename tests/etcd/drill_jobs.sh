@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `playdead drill --etcd --jobs`. `src/drill/split.rs` tests which job gets which round.
+# `playdead drill --etcd --jobs`. `src/drill/etcd/split.rs` tests which job gets which round.
 
 source "$TESTS/kit/src/etcd_drill.sh"
 

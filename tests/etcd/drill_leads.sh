@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# `playdead drill --etcd --leads`. Each mechanism runs once here. `src/drill/judge/pair/tests.rs` has the rules, and
-# `src/cli/commands/drill/pair_replay_tests.rs` every defect of the agent.
+# `playdead drill --etcd --leads`. Each mechanism runs once here. `src/drill/leaders/judge/tests.rs` has the rules, and
+# `src/drill/tests/leaders_replay.rs` every defect of the agent.
 
 source "$TESTS/kit/src/etcd_drill.sh"
 

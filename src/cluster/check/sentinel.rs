@@ -85,7 +85,7 @@ fn variables() -> String {
 
 /// The values of a key in a list of alternating keys and values.
 fn fields<'a>(list: &'a [String], key: &str) -> impl Iterator<Item = &'a str> {
-    list.chunks_exact(2).filter(move |pair| pair[0] == key).map(|pair| pair[1].as_str())
+    list.as_chunks().0.iter().filter(move |[name, _]| name == key).map(|[_, value]| value.as_str())
 }
 
 fn only_master(masters: &[String]) -> Result<String, QueryError> {

@@ -103,8 +103,8 @@ fn short(key: &[u8]) -> Vec<u8> {
 fn ends4(key: &[u8]) -> Option<Ends> {
     let (ports, addresses) = key.split_at_checked(4).filter(|(_, addresses)| addresses.len() == 8)?;
     let end = |number: usize| {
-        let ip: [u8; 4] = addresses.chunks_exact(4).nth(number)?.try_into().ok()?;
-        let port = ports.chunks_exact(2).nth(number)?.try_into().ok()?;
+        let ip: [u8; 4] = *addresses.as_chunks().0.get(number)?;
+        let port = *ports.as_chunks().0.get(number)?;
         Some((ip, u16::from_be_bytes(port)).into())
     };
     Some((end(0)?, end(1)?))

@@ -2,7 +2,7 @@
 # Helpers for the drill tests. Needs cluster.sh.
 #
 # A case that should pass needs seconds of slack on a busy machine. --notice-within cannot exceed --down, and --timeout
-# also limits the client's start. `src/drill/judge/tests/` covers the exact limits.
+# also limits the client's start. `src/drill/tests/` covers the exact limits.
 
 install -m 644 "$TESTS"/kernel/drill/*.py .
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The verdicts of `playdead drill` for scripted clients. `src/drill/judge/tests/` covers exact times.
+# The verdicts of `playdead drill` for scripted clients. `src/drill/tests/` covers exact times.
 
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kernel/drill/helpers.sh"

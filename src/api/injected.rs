@@ -80,7 +80,7 @@ impl InjectedFault {
 
     /// Returns the name shown in `playdead status`.
     pub fn name(&self) -> String {
-        lock(&self.fault).backend().fault().name().map(ToString::to_string).unwrap_or_default()
+        lock(&self.fault).backend().fault().name().map_or_default(ToString::to_string)
     }
 
     /// Returns one-line caveats, such as how the fault differs from the real failure in this environment.

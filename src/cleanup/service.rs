@@ -30,7 +30,7 @@ pub(crate) struct ServiceId {
 
 impl ServiceId {
     pub(crate) fn cgroups(&self) -> ServiceCgroups {
-        let mut cgroups = Cgroup::root().map(|root| root.descendants()).unwrap_or_default();
+        let mut cgroups = Cgroup::root().map_or_default(|root| root.descendants());
         cgroups.retain(|cgroup| cgroup.name() == self.cgroup || is_container_parent(cgroup, &self.cgroup));
         ServiceCgroups(cgroups)
     }
@@ -108,7 +108,7 @@ impl ServiceCgroups {
         self.kill_until_empty(Self::processes, KILL_TIMEOUT);
 
         if let Some(&pid) = self.processes()?.first() {
-            let name = Stat::of(pid).map(|stat| stat.name).unwrap_or_default();
+            let name = Stat::of(pid).map_or_default(|stat| stat.name);
             bail!("cannot end process {pid} ({name}) of the service");
         }
         Ok(())

@@ -101,7 +101,7 @@ pub(crate) fn end(actions: &[CleanupAction], cancel: &CancelToken) -> Errors {
 }
 
 fn end_remote(script: &Script, cancel: &CancelToken) -> Result<()> {
-    let via = script.via.as_ref().map(ToString::to_string).unwrap_or_default();
+    let via = script.via.as_ref().map_or_default(ToString::to_string);
     script
         .run_named("the cleanup script", None, cancel)
         .with_context(|| format!("processes of steps may remain on `{via}`"))

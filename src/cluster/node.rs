@@ -178,7 +178,7 @@ impl Node {
         if check == self.check && client_port.is_none() {
             return;
         }
-        let ports = check.as_ref().map(|check| check.driver().default_ports()).unwrap_or_default();
+        let ports = check.as_ref().map_or_default(|check| check.driver().default_ports());
         let origin = |default: Option<u16>| if default.is_some() { PortOrigin::Default } else { PortOrigin::User };
         if check != self.check {
             self.check = check;

@@ -30,7 +30,7 @@ struct UnknownPeer {
 
 impl fmt::Display for UnknownPeer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let place = self.target.as_deref().map(|label| format!(" {}", in_place(label))).unwrap_or_default();
+        let place = self.target.as_deref().map_or_default(|label| format!(" {}", in_place(label)));
         if let Some(command) = &self.container_command {
             write!(f, "{:?} is a container, not a host name{place}; use `playdead {command}`", self.name)
         } else if self.nodes.is_empty() && self.is_in_pod {
@@ -70,7 +70,7 @@ pub(crate) fn suggest_container(mut error: Error, request: &FaultRequest) -> Err
         let project = shell::option("--compose", found.compose_label("project.working_dir")?);
         Some(format!("--node {} {project}", unknown.name))
     };
-    let ports = peer.ports.map(|ports| format!(" :{ports}")).unwrap_or_default();
+    let ports = peer.ports.map_or_default(|ports| format!(" :{ports}"));
     unknown.container_command =
         by_name.or_else(by_service).map(|target| format!("{}{ports} {target}", request.kind.verb()));
     error

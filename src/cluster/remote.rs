@@ -66,7 +66,7 @@ fn command(node: &Node) -> Result<Command> {
 }
 
 fn explain_exit(node: &Node, status: ExitStatus, stderr: &str) -> Error {
-    let via = node.via().filter(|_| node.pod.is_none()).map(|via| format!("{via}: ")).unwrap_or_default();
+    let via = node.via().filter(|_| node.pod.is_none()).map_or_default(|via| format!("{via}: "));
     // `kubectl exec` appends a line with the exit code.
     let stderr = stderr.rsplit_once("command terminated with exit code").map_or(stderr, |(earlier, _)| earlier);
     let message = last_line(stderr).trim_start_matches("playdead: ");

@@ -268,7 +268,7 @@ impl Cluster {
 
     /// The addresses from the last lookup that found any.
     pub(crate) fn last_known_addresses(&self, name: &str) -> Vec<IpAddr> {
-        self.cache(name).map(|cache| cache.last_addresses.clone()).unwrap_or_default()
+        self.cache(name).map_or_default(|cache| cache.last_addresses.clone())
     }
 
     fn resolve_one(&self, node: &Node) -> Result<ResolvedNode> {

@@ -30,7 +30,7 @@ impl Cluster {
                 return !is_client;
             }
             let running = found.and_then(ResolvedNode::target).filter(|_| self.can_have_support());
-            let running = running.map(|target| servers_in(&target.ns, &addresses)).unwrap_or_default();
+            let running = running.map_or_default(|target| servers_in(&target.ns, &addresses));
             // A running Consul agent may be only the sidecar of a client.
             let declared = node.servers.iter().filter(|one| found.is_none() || one.check() != Some(&Check::Consul));
             // A port marks a Redis server that can be Sentinel's leader, unless another program listens there.

@@ -328,7 +328,7 @@ impl Fault {
         let unheard = if unheard.is_empty() { String::new() } else { format!(" {unheard:?}") };
         let except: BTreeSet<_> = named(&self.except).iter().map(ToString::to_string).collect();
         let except = if except.is_empty() { String::new() } else { format!(" except {except:?}") };
-        let scope = self.scope.as_ref().map(|scope| format!(" scope {scope}")).unwrap_or_default();
+        let scope = self.scope.as_ref().map_or_default(|scope| format!(" scope {scope}"));
         let text = format!("{kind} {direction} {proto} {peers:?} {with:?}{connects_to}{unheard}{except}{scope}");
         fnv1a(&text)
     }

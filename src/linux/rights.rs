@@ -82,7 +82,7 @@ pub fn has_no_new_privs() -> bool {
 pub fn is_started_for_other_user() -> bool {
     let differs = |variable: &str, own: fn() -> String| std::env::var_os(variable).is_some_and(|value| value != *own());
     let uid = || getuid().to_string();
-    let name = || User::from_uid(getuid()).ok().flatten().map(|user| user.name).unwrap_or_default();
+    let name = || User::from_uid(getuid()).ok().flatten().map_or_default(|user| user.name);
     differs("SUDO_UID", uid) || differs("PKEXEC_UID", uid) || differs("DOAS_USER", name)
 }
 

@@ -87,7 +87,7 @@ pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
             let argument = found.name("argument").filter(|at| !is_attached && !text[at.end()..].starts_with(b"--"));
             let secret = match found.name("word").or(argument) {
                 Some(start) => word(text, start.end(), quote),
-                None => found.name("secret").map(|secret| secret.range()).unwrap_or_default(),
+                None => found.name("secret").map_or_default(|secret| secret.range()),
             };
             // The last byte of a match may be the separator before the next one.
             position = secret.end.max(found.get_match().end() - 1);

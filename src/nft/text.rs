@@ -54,7 +54,7 @@ impl Display for Set {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "\t{} {} {{", if self.data.is_some() { "map" } else { "set" }, self.name)?;
         if self.is_typeof() {
-            let data = self.data.as_ref().map(|data| format!(" : {data}")).unwrap_or_default();
+            let data = self.data.as_ref().map_or_default(|data| format!(" : {data}"));
             writeln!(f, "\t\ttypeof {}{data}", concat(&self.key))?;
         } else {
             let types: Vec<_> = self.key.iter().map(|key| key.kind().name).collect();
@@ -182,7 +182,7 @@ impl Display for Stmt {
             Self::Flip(key, bits) => write!(f, "{key} set {key} ^ {bits:#x}"),
             Self::Copy(to, from) => write!(f, "{to} set {from}"),
             Self::Update(Update { set, key, timeout, over }) => {
-                let over = over.map(|rate| format!(" {rate}")).unwrap_or_default();
+                let over = over.map_or_default(|rate| format!(" {rate}"));
                 write!(f, "update @{set} {{ {} timeout {}{over} }}", concat(key), Time(*timeout))
             }
             Self::CountPerKey(keys, set) => write!(f, "update @{set} {{ {} counter }}", concat(keys)),

@@ -116,7 +116,7 @@ pub(super) fn not_remote(feature: &str, nodes: &[Node]) -> Usage {
             "{feature} is not supported through the DaemonSet; run playdead as root on the pods' node"
         ));
     }
-    let via = nodes.iter().find_map(Node::via).map(ToString::to_string).unwrap_or_default();
+    let via = nodes.iter().find_map(Node::via).map_or_default(ToString::to_string);
     Usage(format!("{feature} is not supported on a remote node ({via}); run playdead on that host"))
 }
 
@@ -261,7 +261,7 @@ impl SearchTargets {
 
 pub(super) fn nearby() -> Result<Vec<NetnsTarget>> {
     // With no lab, or with several, there is no default lab.
-    let lab_nodes = lab::choose(None).map(|lab| lab::nodes(&lab)).unwrap_or_default();
+    let lab_nodes = lab::choose(None).map_or_default(|lab| lab::nodes(&lab));
     let in_lab = lab_nodes.iter().filter_map(|node| NetnsTarget::named(&node.netns).ok());
     deduplicate(std::iter::once(NetnsSelector::Here.open()?).chain(in_lab).collect())
 }

@@ -133,7 +133,7 @@ fn faults(story: &Story) -> Vec<[String; 6]> {
 fn leaders(story: &Story) -> Vec<[String; 3]> {
     let row = |leader: &super::story::Leader| {
         let term = leader.term.map_or_else(String::new, |term| term.to_string());
-        let earliest = leader.after.map(|after| format!("{} to ", seconds(after))).unwrap_or_default();
+        let earliest = leader.after.map_or_default(|after| format!("{} to ", seconds(after)));
         [earliest + &seconds(leader.since), leader.node.unwrap_or("none").to_owned(), term]
     };
     story.leaders.iter().map(row).collect()

@@ -59,17 +59,17 @@ impl RunContext {
             document["held"] = (lifetime == Lifetime::Held).into();
 
             let peers = self.nodes_among(&fault.peers).unwrap_or_else(|| vec![place.to_owned()]);
-            let text;
-            let nodes;
-            if planned.partition.is_some() {
+
+            let (text, nodes) = if planned.partition.is_some() {
                 let receiver =
                     local_nodes.iter().find(|node| namespace.is_some() && node.facts.namespace == *namespace);
-                text = format!("drops packets from {}", peers.join(", "));
-                nodes = vec![receiver.map_or(place, |node| &node.node.name).to_owned()];
+                (
+                    format!("drops packets from {}", peers.join(", ")),
+                    vec![receiver.map_or(place, |node| &node.node.name).to_owned()],
+                )
             } else {
-                text = title.to_owned();
-                nodes = peers;
-            }
+                (title.to_owned(), peers)
+            };
 
             match events.last_mut() {
                 Some(Event::Fault { text: last_text, nodes: last_nodes, rules, faults, .. })

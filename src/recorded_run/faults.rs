@@ -97,7 +97,7 @@ impl<'a> Faults<'a> {
         add_commit_results(&mut events, &injected);
         let key = FaultKey {
             number: state.active.iter().count() + state.healed.len(),
-            name: injected.faults().first().map(|fault| fault.name.to_string()).unwrap_or_default(),
+            name: injected.faults().first().map_or_default(|fault| fault.name.to_string()),
             step: step.to_owned(),
         };
 

@@ -15,8 +15,8 @@ pub(crate) fn render(findings: &[Finding]) -> Rendered {
 fn text(findings: &[Finding]) -> String {
     let mut table = table::new(["STATE", "TARGET", "CHECK", "RESULT"]);
     for Finding { place, what, state, found, costs, mend } in findings {
-        let costs = costs.as_ref().map(|costs| format!(": {costs}")).unwrap_or_default();
-        let mend = mend.as_ref().map(|mend| format!("; try: {mend}")).unwrap_or_default();
+        let costs = costs.as_ref().map_or_default(|costs| format!(": {costs}"));
+        let mend = mend.as_ref().map_or_default(|mend| format!("; try: {mend}"));
         table.add_row([state.name(), place, what, &format!("{found}{costs}{mend}")]);
     }
     table::text(&table)

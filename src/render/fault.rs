@@ -32,8 +32,8 @@ pub(crate) fn lifetime(lifetime: Lifetime, end: HeldUntil) -> String {
 pub(crate) fn fault_line(place: &str, fault: &Fault, lifetime: &str) -> String {
     let kind = fault.kind.verb();
     let peers = list_peers(&fault.peers);
-    let options = link_options(fault.kind).map(|options| format!(" ({options})")).unwrap_or_default();
-    let scope = fault.scope.as_ref().map(|scope| format!(" for {}", scope.program.subject())).unwrap_or_default();
+    let options = link_options(fault.kind).map_or_default(|options| format!(" ({options})"));
+    let scope = fault.scope.as_ref().map_or_default(|scope| format!(" for {}", scope.program.subject()));
     format!("{kind} {peers}{options}{scope}: active {} {lifetime} (name: {})", in_place(place), fault.name)
 }
 
@@ -76,8 +76,8 @@ pub(crate) fn partition_text(partition: &Partition) -> String {
 pub(crate) fn injected_text(injected: &Injected, end: HeldUntil, held_for: Option<Duration>) -> String {
     let faults = injected.faults();
     let is_remote = !injected.hosts.is_empty();
-    let limit = held_for.map(|duration| format!("for {} or ", time::text(duration))).unwrap_or_default();
-    let lifetime = limit + &faults.first().map(|fault| lifetime(fault.lifetime, end)).unwrap_or_default();
+    let limit = held_for.map_or_default(|duration| format!("for {} or ", time::text(duration)));
+    let lifetime = limit + &faults.first().map_or_default(|fault| lifetime(fault.lifetime, end));
     let extent = match (is_remote, faults.len()) {
         (true, 1) => "on 1 node".to_owned(),
         (true, count) => format!("on {count} nodes"),

@@ -26,7 +26,7 @@ pub(crate) fn subject(injected: &Injected) -> String {
 pub(crate) fn announcement(injected: &Injected, schedule: &FlapSchedule, end: HeldUntil) -> String {
     let down = time::text(schedule.down);
     let up = time::text(schedule.up);
-    let cycles = schedule.cycles.map(|cycles| format!(", stopping after cycle {cycles}")).unwrap_or_default();
+    let cycles = schedule.cycles.map_or_default(|cycles| format!(", stopping after cycle {cycles}"));
     let lifetime = format!("{}, {down} down, {up} up{cycles}", fault::lifetime(Lifetime::Held, end));
     let line = |part: &InjectedPart| format!("flap {}\n", fault::fault_line(&part.place, &part.fault, &lifetime));
     injected

@@ -66,10 +66,10 @@ fn row(view: &View) -> [String; 7] {
         member(view),
         view.from.clone().unwrap_or_else(|| "itself".into()),
         live(&answer.live),
-        view.able.as_ref().map(able).unwrap_or_default(),
+        view.able.as_ref().map_or_default(able),
         quorum(&answer.quorum, &answer.live),
         answer.leader.clone().unwrap_or_default(),
-        answer.term.map(|term| term.to_string()).unwrap_or_default(),
+        answer.term.map_or_default(|term| term.to_string()),
     ]
 }
 

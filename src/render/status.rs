@@ -52,7 +52,7 @@ fn notes(status: &FaultStatus) -> String {
     let name = &status.fault.name;
     let place = in_place(&status.shown_place());
     let unrecognized = status.unrecognized.as_ref().map(|comment| {
-        let origin = status.version.as_ref().map(|version| format!(" from playdead {version}")).unwrap_or_default();
+        let origin = status.version.as_ref().map_or_default(|version| format!(" from playdead {version}"));
         format!("unrecognized fault {comment:?}{origin}; `playdead heal {name}` removes it{}", heal_caveat(status.held))
     });
     let line = |note| format!("{name} {place}: {note}\n");

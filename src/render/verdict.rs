@@ -5,7 +5,7 @@ use crate::inject::{FaultEvidence, HealedFault};
 
 /// The packets that a fault has matched, if they are hits.
 pub(crate) fn counts(evidence: &FaultEvidence) -> String {
-    let dropped = evidence.dropped.map(|dropped| format!(", and dropped {}", dropped.total())).unwrap_or_default();
+    let dropped = evidence.dropped.map_or_default(|dropped| format!(", and dropped {}", dropped.total()));
     format!("matched {}{dropped}", evidence.hits().unwrap_or_default())
 }
 

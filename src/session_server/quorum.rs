@@ -111,7 +111,7 @@ impl Query {
             }
             _ => bail!(Usage("quorum needs exactly one of members, nodes and kube".into())),
         };
-        let (members, notes) = source.read(&check.map(Texts::into_list).unwrap_or_default())?;
+        let (members, notes) = source.read(&check.map_or_default(Texts::into_list))?;
         Ok(Self { cluster: Cluster::new(members, OtherNames::Rejected), notes, wait, timeout })
     }
 }

@@ -30,7 +30,7 @@ impl<T: Clone + Send + Sync + 'static> TypedValueParser for ListParser<T> {
         // The shell splits an unquoted `a, b` after the comma.
         let entries = self.0(text.trim_end().strip_suffix(',').unwrap_or(&text));
         entries.map(|entries| List(entries.into())).map_err(|reason| {
-            let name = arg.map(ToString::to_string).unwrap_or_default();
+            let name = arg.map_or_default(ToString::to_string);
             Error::raw(ErrorKind::ValueValidation, format!("invalid value for '{name}': {reason}"))
         })
     }

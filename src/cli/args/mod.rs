@@ -482,7 +482,7 @@ impl Verb {
             Self::Probe(args) => args.place.clone(),
             Self::Quorum(args) => args.place.clone(),
             Self::Session(place) | Self::Doctor(place) => place.clone(),
-            _ => self.fault().map(|fault| fault.args.place.clone()).unwrap_or_default(),
+            _ => self.fault().map_or_default(|fault| fault.args.place.clone()),
         }
     }
 
@@ -494,7 +494,7 @@ impl Verb {
                 (request.peers, [request.with, request.except].concat())
             }
             Self::Probe(args) => (args.peers().into(), Vec::new()),
-            _ => self.fault().map(|fault| (fault.args.peers(), fault.args.filters())).unwrap_or_default(),
+            _ => self.fault().map_or_default(|fault| (fault.args.peers(), fault.args.filters())),
         };
         peers.iter().chain(&filters).filter(|peer| !matches!(peer.host, Host::Net(_))).cloned().collect()
     }

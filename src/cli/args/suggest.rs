@@ -40,7 +40,7 @@ impl Mistake<'_> {
 
     /// Whether an unknown option may belong to a command that lacks its `--`, as in `dead-host db1 curl -s db1`.
     pub(super) fn may_lack_separator(&self, has_suggestion: bool) -> bool {
-        let word = self.error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+        let word = self.error.get(ContextKind::InvalidArg).map_or_default(ToString::to_string);
         let is_known_long = word.starts_with("--") && (has_suggestion || Synonym::of(&word).next().is_some());
         self.error.kind() == ErrorKind::UnknownArgument
             && !self.is_step

@@ -15,7 +15,7 @@ pub(super) fn read_nodes(verb: &Verb, args: &mut PlaceArgs) -> Result<NodesFile>
         options: args.kube.options(),
         clients: [&args.pod[..], &args.node].concat(),
         peers: verb.named_peers().into_iter().filter_map(name).collect(),
-        tls_files: verb.tls().map(TlsArgs::files).unwrap_or_default(),
+        tls_files: verb.tls().map_or_default(TlsArgs::files),
     };
     args.pod.clear();
     args.node = source.clients.iter().filter_map(|pod| pod.rsplit('/').next()).map(str::to_owned).collect();

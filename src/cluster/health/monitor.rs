@@ -215,10 +215,10 @@ fn describe(view: &View) -> String {
     let word = |answer: Option<bool>| answer.map_or("unknown", |yes| if yes { "yes" } else { "no" });
     let live = word(view.live());
     let quorum = word(view.quorum());
-    let observer = view.from.as_deref().map(|label| format!(" (checked {})", in_place(label))).unwrap_or_default();
-    let reason = view.reason().map(|reason| format!(" ({reason})")).unwrap_or_default();
+    let observer = view.from.as_deref().map_or_default(|label| format!(" (checked {})", in_place(label)));
+    let reason = view.reason().map_or_default(|reason| format!(" ({reason})"));
     let leader = view.answer.leader.as_deref().unwrap_or("unknown");
-    let term = view.answer.term.map(|term| format!(", term {term}")).unwrap_or_default();
+    let term = view.answer.term.map_or_default(|term| format!(", term {term}"));
     format!("{}{observer}: live {live}, quorum {quorum}{reason}, leader {leader}{term}", view.node)
 }
 

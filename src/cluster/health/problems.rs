@@ -22,7 +22,7 @@ impl Snapshot {
         let mut problems = Vec::new();
         for view in &self.views {
             let Some(problem) = member_problem(view) else { continue };
-            let observer = view.from.as_ref().map(|from| format!(" (checked from {from})")).unwrap_or_default();
+            let observer = view.from.as_ref().map_or_default(|from| format!(" (checked from {from})"));
             problems.push(format!("{} {problem}{observer}", view.node));
         }
         if !self.views.iter().any(View::is_voter) {

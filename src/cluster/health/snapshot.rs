@@ -124,9 +124,9 @@ impl Snapshot {
     pub(crate) fn summary(&self) -> String {
         let through = self.with_quorum().join(", ");
         if !through.is_empty() {
-            let leader = self.leader().map(|leader| format!("; the leader is {leader}")).unwrap_or_default();
-            let term = self.term().map(|term| format!(", term {term}")).unwrap_or_default();
-            let alarms = self.describe_alarms().map(|alarms| format!("; {alarms}")).unwrap_or_default();
+            let leader = self.leader().map_or_default(|leader| format!("; the leader is {leader}"));
+            let term = self.term().map_or_default(|term| format!(", term {term}"));
+            let alarms = self.describe_alarms().map_or_default(|alarms| format!("; {alarms}"));
             return format!("quorum through {through}{leader}{term}{alarms}");
         }
         let voters: Vec<_> = self.views.iter().filter(|view| view.is_voter()).collect();

@@ -92,7 +92,7 @@ impl Kubectl {
         labels: &str,
     ) -> Result<Vec<T>> {
         let list = self.query(&["get", &format!("--namespace={namespace}"), &format!("--selector={labels}"), kind])?;
-        Ok(list.map(|List { items }| items).unwrap_or_default())
+        Ok(list.map_or_default(|List { items }| items))
     }
 
     /// Returns `None` if kubectl prints nothing.
@@ -143,7 +143,7 @@ fn caller_has_kubeconfig(given: Option<PathBuf>) -> Result<bool> {
 }
 
 fn find_context<'a>(config: &'a Value, name: &str) -> Result<&'a Value, Usage> {
-    let entries = config["contexts"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let entries = config["contexts"].as_array().map_or_default(Vec::as_slice);
     entries.iter().find(|entry| entry["name"] == name).map(|entry| &entry["context"]).ok_or_else(|| {
         let names: Vec<_> = entries.iter().filter_map(|entry| entry["name"].as_str()).collect();
         let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };

@@ -38,12 +38,12 @@ pub(crate) fn parse_naming_fields<T: DeserializeOwned>(text: &str, name: fn(&str
 fn at(text: &str, field: Option<&str>, error: &toml::de::Error) -> String {
     let span = error.span().unwrap_or_default();
     let line = Lines::new(text).number(span.start);
-    let field = field.map(|field| format!("{field}: ")).unwrap_or_default();
+    let field = field.map_or_default(|field| format!("{field}: "));
 
     // An invisible character elsewhere may be valid, as in a comment.
     let mut rejected = text.get(span.clone()).unwrap_or_default().to_owned();
     rejected.extend(text.get(span.end..).and_then(|rest| rest.chars().next()));
     let cause = rejected.lines().next().and_then(invisible_character);
-    let cause = cause.map(|cause| format!("; {cause}")).unwrap_or_default();
+    let cause = cause.map_or_default(|cause| format!("; {cause}"));
     format!("{line}: {field}{}{cause}", error.message().replace('\n', "; "))
 }

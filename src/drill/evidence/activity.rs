@@ -330,7 +330,7 @@ impl Connection {
 
     fn update_timer(&mut self, at: Duration, now: &Socket) {
         let (timer, left) = now.timer.unzip();
-        let expiry = left.map(|left| at + left).unwrap_or_default();
+        let expiry = left.map_or_default(|left| at + left);
         let is_same = |last: &TimerChange| last.timer == timer && last.expiry.abs_diff(expiry) <= TIMER_JITTER;
         if !self.timers.last().is_some_and(is_same) {
             self.timers.push(TimerChange { at, timer, expiry });

@@ -93,7 +93,7 @@ impl Evidence<'_> {
                 vec![format!("cannot confirm the successes: {}", self.missing_evidence().unwrap_or_default())]
             }
             Some(Doubt::PeerUnused) => {
-                let other = self.server_instead_of_peer().map(|server| format!(", but {server}")).unwrap_or_default();
+                let other = self.server_instead_of_peer().map_or_default(|server| format!(", but {server}"));
                 vec![format!("the client did not use the peer before the fault{other}")]
             }
             Some(Doubt::NoSource) => vec![

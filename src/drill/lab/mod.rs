@@ -134,7 +134,7 @@ impl Etcd {
 
     /// The variables with which the service, its checks and etcdctl reach the cluster.
     pub(super) fn environment(&self) -> BTreeMap<String, String> {
-        let mut variables = self.lab.as_ref().map(|lab| lab.client_port.environment()).unwrap_or_default();
+        let mut variables = self.lab.as_ref().map_or_default(|lab| lab.client_port.environment());
         let authorities = self.members.iter().map(|member| self.authority(member));
         variables.insert("ETCD_ENDPOINTS".into(), joined(authorities, ","));
         variables.insert(ETCDCTL_ENDPOINTS.into(), self.endpoints_without(&[]));

@@ -59,7 +59,7 @@ fn table(cluster: &str, rounds: &[&RoundReport], limit: Duration) -> String {
 /// Tells the turns of `leader-no-quorum` apart.
 fn describe_member(round: &RoundReport) -> String {
     let member = round.etcd.as_ref().and_then(|etcd| etcd.roles.members.first());
-    member.map(|member| format!("  with {member}")).unwrap_or_default()
+    member.map_or_default(|member| format!("  with {member}"))
 }
 
 fn remarks(pair: &PairReport) -> String {

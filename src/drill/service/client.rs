@@ -254,7 +254,7 @@ impl Client {
 
     /// Extends the client by the local programs that it talks to. Returns their names.
     pub(crate) fn follow(&mut self) -> Result<Vec<String>> {
-        let addresses = self.requests.as_ref().map(|requests| &requests.addresses[..]).unwrap_or_default();
+        let addresses = self.requests.as_ref().map_or_default(|requests| &requests.addresses[..]);
         let names = self.launcher.observer.follow(addresses)?;
         self.log().sockets.followed.extend_from_slice(&names);
         self.sample().map(|_| names)

@@ -61,7 +61,7 @@ fn has_entered_container(pid: ProcessId) -> bool {
     if own_ids.len() < 2 || own_ids.last() == Some(&1) {
         return false;
     }
-    let parent_ids = Stat::of(pid).map(|stat| ids_by_namespace(stat.parent)).unwrap_or_default();
+    let parent_ids = Stat::of(pid).map_or_default(|stat| ids_by_namespace(stat.parent));
     !parent_ids.is_empty() && parent_ids.len() < own_ids.len()
 }
 

@@ -194,7 +194,7 @@ impl Log {
 }
 
 fn suffix(line: Option<&String>) -> String {
-    line.map(|line| format!(": {}", message(line))).unwrap_or_default()
+    line.map_or_default(|line| format!(": {}", message(line)))
 }
 
 /// Masks before it truncates, because a truncated credential may not be recognized.

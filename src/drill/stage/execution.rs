@@ -144,7 +144,7 @@ impl<'a> Execution<'a> {
         let request_advice = advice::for_listening_client(&self.client.log());
         let output = if let Some(error) = self.client.last_request_error() {
             let port = self.client.log().sockets.listening_port;
-            let listening = port.map(|port| format!("; the service listens on port {port}")).unwrap_or_default();
+            let listening = port.map_or_default(|port| format!("; the service listens on port {port}"));
             format!("the last failed request got: {error}{listening}")
         } else if self.options.service.is_some() {
             "its requests get no reply".into()

@@ -29,7 +29,7 @@ pub(super) fn endpoints(text: &str) -> Result<Vec<String>, &'static str> {
     }
     let [hosts, addresses, ports] = ADDRESS_KEYWORDS.map(|keyword| {
         let list = settings.get(keyword).filter(|list| !list.is_empty());
-        list.map(|list| list.split(',').map(str::trim).collect::<Vec<_>>()).unwrap_or_default()
+        list.map_or_default(|list| list.split(',').map(str::trim).collect::<Vec<_>>())
     });
     let count = hosts.len().max(addresses.len());
     if count == 0 {

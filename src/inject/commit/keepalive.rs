@@ -56,7 +56,7 @@ impl Lease {
         let found = Tables::named(&self.nft, &self.name)?.outline();
         // Another fault may take over the name at any time.
         let own = found.into_iter().find(|fault| fault.since() == Some(&self.since));
-        let families = own.map(|fault| fault.families).unwrap_or_default();
+        let families = own.map_or_default(|fault| fault.families);
         for family in &families {
             let is_empty = elements(&self.nft, *family, &self.name.table(), GATE_SET)?.is_empty();
             let may_have_expired = renewed.elapsed() + EXPIRY_MARGIN > HOLD_LEASE;

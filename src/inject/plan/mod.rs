@@ -242,7 +242,7 @@ fn routes_to_peers(fault: &Fault, facts: &NetnsFacts, namespace: Namespace) -> R
 }
 
 fn default_name(request: &FaultRequest, digest: u32) -> Name {
-    let first = request.peers.first().map(PeerSpec::canonical).unwrap_or_default();
+    let first = request.peers.first().map_or_default(PeerSpec::canonical);
     Name::made_up(request.kind, &first, digest)
 }
 

@@ -103,7 +103,7 @@ impl ActiveFault {
     /// Fails if the fault is unrecognized.
     pub(crate) fn require_meta(&self) -> Result<&Meta> {
         self.meta.as_ref().with_context(|| {
-            let origin = self.version.as_ref().map(|version| format!(" from playdead {version}")).unwrap_or_default();
+            let origin = self.version.as_ref().map_or_default(|version| format!(" from playdead {version}"));
             let name = &self.name;
             let own = env!("CARGO_PKG_VERSION");
             let caveat = heal_caveat(self.owner.is_some());
@@ -196,6 +196,6 @@ pub(crate) fn overlap_note(other: &ActiveFault) -> String {
     // The peers of a partition differ between namespaces.
     let details =
         if other.is_share() { String::new() } else { format!(" ({} {})", other.kind_name(), list_peers(&other.peers)) };
-    let scope = other.scope.as_ref().map(|scope| format!(" for {}", scope.program.subject())).unwrap_or_default();
+    let scope = other.scope.as_ref().map_or_default(|scope| format!(" for {}", scope.program.subject()));
     format!("{}{details} is also active{scope}; the peer stays affected until both faults are healed", other.name)
 }

@@ -22,7 +22,7 @@ pub(crate) fn sweep() {
 /// Like [`sweep`], but opens no second socket in the namespace of `socket`. Right after a heal, closing that would wait
 /// for an RCU grace period.
 pub(super) fn sweep_with_socket(socket: Option<&Nft>) {
-    let cgroups = Cgroup::root().map(|root| root.descendants()).unwrap_or_default();
+    let cgroups = Cgroup::root().map_or_default(|root| root.descendants());
     let mut faults = Vec::new();
     for locked in cgroups.iter().filter(|cgroup| is_scope(cgroup)).filter_map(LockedCgroup::try_lock_exclusive) {
         let Ok(members) = locked.cgroup.members() else { continue };

@@ -60,6 +60,6 @@ pub(in crate::inject) fn restored(ns: &NetNs, old: &ActiveFault, facts: &NetnsFa
         };
     }
     facts.has_companion = old.has_companion;
-    facts.program = program.as_ref().map(Program::sockets_in_rules).unwrap_or_default();
+    facts.program = program.as_ref().map_or_default(Program::sockets_in_rules);
     Ok(Some(Restored { rules: compile(&fault, &facts), fault, program, _moved_servers: moved_servers }))
 }

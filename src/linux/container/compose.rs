@@ -30,7 +30,7 @@ pub(crate) fn of_project(path: &Path) -> Result<Vec<Details>> {
         } else {
             (format!("from {}", path.display()), format!("`docker compose -f {} up`", shell::quote(path)))
         };
-        let name = name.map(|name| format!(" with {PROJECT_VARIABLE}={name}")).unwrap_or_default();
+        let name = name.map_or_default(|name| format!(" with {PROJECT_VARIABLE}={name}"));
         let wanted = format!("a Docker Compose project {place}{name}");
         let reasons = reasons.join("; ");
         no_engine(&wanted, !engines.is_empty(), &reasons)?;

@@ -48,7 +48,7 @@ impl Users {
 
 /// The real, effective, saved and file system user ID of a process.
 pub(in crate::linux) fn user_ids(pid: ProcessId) -> Vec<u32> {
-    process::status(pid).map(|status| vec![status.ruid, status.euid, status.suid, status.fuid]).unwrap_or_default()
+    process::status(pid).map_or_default(|status| vec![status.ruid, status.euid, status.suid, status.fuid])
 }
 
 /// Translates user IDs into the user namespace that owns `ns`. Unless that is playdead's, one of `pids` must be in it.

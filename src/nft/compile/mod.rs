@@ -82,7 +82,7 @@ const FRESH_LIFE: Duration = Duration::from_secs(3600);
 /// The sets that count, per address and port, the connections queued for a hung process since the fault began.
 const QUEUED: [&str; 2] = ["queued4", "queued6"];
 /// The element timeout of `QUEUED`: one day, the longest rate unit in use.
-const QUEUED_LIFE: Duration = Duration::from_secs(86_400);
+const QUEUED_LIFE: Duration = Duration::from_hours(24);
 /// The sets that rate-limit the ICMP errors sent to each client.
 const PACED: [&str; 2] = ["paced4", "paced6"];
 /// The element timeout of `PACED`, which is longer than the period of the rate limit.

@@ -144,7 +144,7 @@ impl Builder {
             }
         }
         for chain in &table.chains {
-            let hook = chain.hook.as_ref().map(|hook| format!(" {{ {hook} }}")).unwrap_or_default();
+            let hook = chain.hook.as_ref().map_or_default(|hook| format!(" {{ {hook} }}"));
             let meaning = format!("chain {place} {}{hook}", chain.name);
             self.push(meaning, family, libc::NFT_MSG_NEWCHAIN, NLM_F_CREATE, &chain_object(table, chain));
         }

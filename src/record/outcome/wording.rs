@@ -198,7 +198,7 @@ impl fmt::Display for Note {
 }
 
 fn suffix(separator: &str, text: Option<&String>) -> String {
-    text.map(|text| format!("{separator}{text}")).unwrap_or_default()
+    text.map_or_default(|text| format!("{separator}{text}"))
 }
 
 fn breach_code(breach: &Breach) -> &'static str {

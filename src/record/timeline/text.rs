@@ -35,7 +35,7 @@ pub(super) fn failures(story: &Story) -> Vec<String> {
 /// The exit code comes first so that it survives truncation.
 fn describe_command(command: &CommandSpan) -> String {
     let exit = command.ending();
-    let node = command.node.map(|node| format!(" on {node}")).unwrap_or_default();
+    let node = command.node.map_or_default(|node| format!(" on {node}"));
     let script = command.command.trim();
     // A storm puts `exec` before the user's command.
     truncate(&format!("{exit}{node}: {}", script.strip_prefix("exec ").unwrap_or(script)), MAX_DETAIL)

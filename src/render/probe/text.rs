@@ -109,7 +109,7 @@ fn errors(errors: &[QueuedError]) -> Vec<String> {
 }
 
 fn queued(error: &QueuedError) -> String {
-    let from = error.from.map(|from| format!(" from {from}")).unwrap_or_default();
+    let from = error.from.map_or_default(|from| format!(" from {from}"));
     format!("{} type {} code {}{from}", error.origin, error.kind, error.code)
 }
 

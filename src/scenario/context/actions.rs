@@ -48,8 +48,7 @@ impl ScenarioContext {
         if own.is_some_and(|node| node.group.is_some()) {
             bail!("cannot {} service {name}; use a dead-host fault, or a nodes file with commands", verb.name());
         }
-        let file =
-            self.cluster.node(name)?.file.as_ref().map(|file| format!(" in {}", file.display())).unwrap_or_default();
+        let file = self.cluster.node(name)?.file.as_ref().map_or_default(|file| format!(" in {}", file.display()));
         let verb = verb.name();
         bail!("node {name} has no {verb} command; set nodes.{name}.commands.{verb}{file}")
     }

@@ -219,7 +219,7 @@ fn judge(claim: Claim, view: &View) -> Option<String> {
         _ => view.reason(),
     };
     let name = &view.node;
-    let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
+    let reason = reason.map_or_default(|reason| format!(" ({reason})"));
     match answer {
         Some(answer) if answer == matches!(claim, Claim::Quorum | Claim::Live | Claim::Able) => None,
         Some(true) => Some(format!("{name} {yes}")),
@@ -275,7 +275,6 @@ impl Steady {
     /// Describes a snapshot that meets the test.
     pub(in crate::scenario) fn summary(&self, snapshot: &Snapshot) -> String {
         let settled = self.first_check.zip(self.since).map(|(first, since)| (since - first).as_secs_f64());
-        snapshot.summary()
-            + &settled.map(|seconds| format!(", steady {seconds:.2} s after this step began")).unwrap_or_default()
+        snapshot.summary() + &settled.map_or_default(|seconds| format!(", steady {seconds:.2} s after this step began"))
     }
 }

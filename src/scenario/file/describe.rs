@@ -7,7 +7,7 @@ use crate::scenario::request::StepRequest;
 
 /// Describes a step in one line. A named command step shows only its name, because scripts make poor labels.
 pub(in crate::scenario) fn describe(step: &Step) -> String {
-    let lasts = step.lasts.map(|lasts| format!(" for {}", seconds(lasts))).unwrap_or_default();
+    let lasts = step.lasts.map_or_default(|lasts| format!(" for {}", seconds(lasts)));
     let what = describe_action(&step.action) + &lasts;
     match (&step.name, &step.action) {
         (None, _) => what,
@@ -102,12 +102,11 @@ pub(in crate::scenario) fn condition(condition: &Condition) -> String {
         Test::Command(run) => {
             let command = first_line(&run.command);
             let exit = run.exit.unwrap_or(0);
-            let expected_output =
-                run.output.as_ref().map(|output| format!(" and print {output:?}")).unwrap_or_default();
+            let expected_output = run.output.as_ref().map_or_default(|output| format!(" and print {output:?}"));
             format!("`{command}`{} to exit with {exit}{expected_output}", on(run.node.as_ref()))
         }
         Test::Hits { fault, at_least, at_most } => {
-            let most = at_most.map(|most| format!(" and at most {most}")).unwrap_or_default();
+            let most = at_most.map_or_default(|most| format!(" and at most {most}"));
             format!("at least {at_least}{most} packets to match {fault}")
         }
     };
@@ -148,7 +147,7 @@ fn cluster(test: &ClusterTest) -> String {
 }
 
 fn on(node: Option<&String>) -> String {
-    node.map(|node| format!(" on {node}")).unwrap_or_default()
+    node.map_or_default(|node| format!(" on {node}"))
 }
 
 fn list(names: &Names) -> String {

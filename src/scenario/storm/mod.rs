@@ -71,7 +71,7 @@ pub(crate) struct Storm {
 impl Storm {
     /// The description of the storm. Its steps come from [`plan`](Self::plan).
     pub(super) fn scenario(&self) -> Scenario {
-        let suffix = self.command.as_ref().map(|command| format!(" while `{command}` ran")).unwrap_or_default();
+        let suffix = self.command.as_ref().map_or_default(|command| format!(" while `{command}` ran"));
         let about = format!("A random fault every {}{suffix}.", seconds(self.every));
         Scenario { about, ..Scenario::default() }
     }

@@ -57,7 +57,7 @@ fn document(planned: &Planned) -> Value {
 }
 
 fn text(planned: &Planned) -> String {
-    let mut heading = planned.partition.as_ref().map(fault::partition_text).unwrap_or_default();
+    let mut heading = planned.partition.as_ref().map_or_default(fault::partition_text);
     if let Some(options) = kind(planned).and_then(fault::link_options) {
         heading += &options;
         heading.push('\n');

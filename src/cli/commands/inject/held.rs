@@ -68,9 +68,7 @@ impl HeldFault {
     pub(super) fn final_report(&self, healed: &HealedFault, schedule: Option<FlapSchedule>, json: bool) -> String {
         let flapping = healed.flap.as_ref().zip(schedule);
         if !json {
-            return flapping
-                .map(|(report, _)| flap::text(&self.subject, report, logging::is_verbose()))
-                .unwrap_or_default();
+            return flapping.map_or_default(|(report, _)| flap::text(&self.subject, report, logging::is_verbose()));
         }
         let mut document = flapping.map(|(report, schedule)| flap::document(&self.name, report, &schedule));
         let FaultEvidence { dropped, contacted, .. } = &healed.evidence;
@@ -90,7 +88,7 @@ impl HeldFault {
             document["hit_by"] = json!(healed.evidence.hit_by);
             document["gaps"] = json!(healed.evidence.gaps);
         }
-        document.as_ref().map(render::json).unwrap_or_default()
+        document.as_ref().map_or_default(render::json)
     }
 }
 

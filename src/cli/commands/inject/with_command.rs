@@ -106,7 +106,7 @@ impl Invocation<'_> {
 
         match evidence.verdict() {
             Verdict::Tested => {
-                let suffix = early_heal.map(|text| format!("; {text}")).unwrap_or_default();
+                let suffix = early_heal.map_or_default(|text| format!("; {text}"));
                 out::error(&(tested(healed, self.only_local_source()) + &suffix));
             }
             // A command that could not be started explains the missing hits.

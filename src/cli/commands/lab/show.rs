@@ -80,7 +80,7 @@ pub(super) fn removed(lab: &str, removed: &Removed) -> Rendered {
 pub(super) fn done(done: &str, nodes: &[(&Node, Option<ProcessId>)]) -> Rendered {
     let mut text = String::new();
     for (node, pid) in nodes {
-        let process = pid.map(|pid| format!(" (etcd, process {pid})")).unwrap_or_default();
+        let process = pid.map_or_default(|pid| format!(" (etcd, process {pid})"));
         let _ = writeln!(text, "{done} {}/{}{process}", node.lab, node.name);
     }
     let nodes = nodes.iter().map(|(node, pid)| json!({ "lab": node.lab, "name": node.name, "pid": pid }));
@@ -112,8 +112,8 @@ fn one_status_text(status: &Status) -> String {
             namespace,
             addresses(&node.node.addresses),
             plugged.to_owned(),
-            etcd.map(process).unwrap_or_default(),
-            etcd.map(|_| health(status.health(&node.node.name))).unwrap_or_default(),
+            etcd.map_or_default(process),
+            etcd.map_or_default(|_| health(status.health(&node.node.name))),
         ]);
     }
     let quorum = if status.has_quorum() { "has a quorum" } else { "no quorum reachable from the agent" };

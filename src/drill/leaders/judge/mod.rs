@@ -39,12 +39,12 @@ impl PairRecording {
         };
         let roles = MemberRoles {
             members: Vec::from_iter(self.isolated_member()),
-            members_in_use: self.isolated.as_ref().map(|member| member.candidates.clone()).unwrap_or_default(),
+            members_in_use: self.isolated.as_ref().map_or_default(|member| member.candidates.clone()),
             ..MemberRoles::default()
         };
         let report = RoundReport {
             kind: self.failure.name,
-            longest_gap_ms: ms(self.longest_gap().map(Span::length).unwrap_or_default()),
+            longest_gap_ms: ms(self.longest_gap().map_or_default(Span::length)),
             paused_ms: ms(self.longest_pause),
             etcd: Some(EtcdRound {
                 roles,

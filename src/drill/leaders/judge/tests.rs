@@ -34,7 +34,7 @@ fn round(name: &str, strips: [&str; 2]) -> PairRecording {
         ttl: ms(3000),
         limit: ms(2000),
         fault: Span { start: bounds[0], end: bounds[1] },
-        kill: kill.map(|absence| absence.span).unwrap_or_default(),
+        kill: kill.map_or_default(|absence| absence.span),
         copies,
         is_complete: true,
         end,

@@ -77,7 +77,7 @@ impl LeadsCheck {
             Answer::No => "no",
             Answer::Timeout => "no answer",
         };
-        let details = run.failure.as_ref().map(|failure| format!(" ({failure})")).unwrap_or_default();
+        let details = run.failure.as_ref().map_or_default(|failure| format!(" ({failure})"));
         lock(&self.log).write("--leads", &format!("{word}{details}"));
     }
 }

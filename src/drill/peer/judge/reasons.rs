@@ -54,7 +54,7 @@ impl Evidence<'_> {
             (None, _) => {
                 let first = measured.first_error.map(|(_, message)| message);
                 let last = self.trace.last_error().filter(|(_, last)| first.is_some_and(|first| first != *last));
-                let last = last.map(|(_, last)| format!(" (last error: {last})")).unwrap_or_default();
+                let last = last.map_or_default(|(_, last)| format!(" (last error: {last})"));
                 format!("did not recover in the {waited} that drill waited{last}")
             }
             (Some(took), Some(limit)) if took > limit => {

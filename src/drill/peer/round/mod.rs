@@ -56,7 +56,7 @@ impl Round<'_> {
             }
         }
         Ok(RoundReport {
-            kind: self.kind.map(DrillKind::name).unwrap_or_default(),
+            kind: self.kind.map_or_default(DrillKind::name),
             result: RoundResult::Untested,
             reasons: vec![format!("a role moved to another node before the fault, {MAX_ATTEMPTS} times in a row")],
             hint: Some("wait until the cluster keeps its leader, or name a node".into()),

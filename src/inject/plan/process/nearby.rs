@@ -98,7 +98,7 @@ impl<'a> Surroundings<'a> {
         let is_named = |at: &SocketAddr| has_endpoint(peers, *at);
         let mut wanted = BTreeMap::new();
         for peer in peers.iter().filter(|peer| is_single(&peer.net)) {
-            let known = connections.get(&peer.net.addr()).map(Vec::as_slice).unwrap_or_default();
+            let known = connections.get(&peer.net.addr()).map_or_default(Vec::as_slice);
             // The process may have opened any connection that does not lead to a named port.
             let may_connect_out = || known.iter().any(|(peers_end, _)| !is_named(peers_end));
             if self.sees_traffic_to(peer.ports) || may_connect_out() {

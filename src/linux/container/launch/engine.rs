@@ -164,7 +164,7 @@ fn podman_driver(host: &Value) -> Result<CgroupDriver, Missing> {
 
 /// Whether the process only starts, monitors or removes a container. Podman changes its name, and runc its executable.
 pub(crate) fn is_engine_process(pid: ProcessId) -> bool {
-    let name = Stat::of(pid).map(|stat| stat.name).unwrap_or_default();
+    let name = Stat::of(pid).map_or_default(|stat| stat.name);
     let executable = process::program(pid).unwrap_or_default();
     ENGINE_PROGRAMS.iter().any(|program| name == *program || executable.ends_with(program))
 }

@@ -206,7 +206,7 @@ impl RouteSocket {
             for attribute in &route.attributes {
                 match attribute {
                     RouteAttribute::Oif(device) => {
-                        found.extend(gateway(&route.attributes).map(|ip| NextHop { device: *device, ip }))
+                        found.extend(gateway(&route.attributes).map(|ip| NextHop { device: *device, ip }));
                     }
                     RouteAttribute::MultiPath(hops) => found.extend(hops.iter().filter_map(next_hop)),
                     _ => {}
@@ -296,7 +296,7 @@ fn interface(message: &[u8]) -> Option<Interface> {
                 interface.is_dummy =
                     attributes(value).any(|(kind, name)| kind == IFLA_INFO_KIND && text(name) == "dummy");
                 let master = attributes(value).find(|(kind, _)| *kind == IFLA_INFO_SLAVE_KIND);
-                let master = master.map(|(_, kind)| text(kind)).unwrap_or_default();
+                let master = master.map_or_default(|(_, kind)| text(kind));
                 interface.master_is_bridge = master == "bridge";
                 interface.sends_for_master = ["bridge", "bond", "team"].contains(&master.as_str());
             }

@@ -20,7 +20,7 @@ pub(super) const SERVED: [&str; 2] = ["scope_served4", "scope_served6"];
 pub const UNTRACKED_COUNTER: &str = "untracked";
 
 /// How long a flow stays in its set after the program's last packet.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(86_400);
+const IDLE_TIMEOUT: Duration = Duration::from_hours(24);
 /// The kernel takes the initial size of the hash table from the low 16 bits, so the table starts small.
 const MAX_ELEMENTS: u32 = 1 << 20;
 

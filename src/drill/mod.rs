@@ -2,7 +2,7 @@
 //!
 //! `peer`, `etcd` and `leaders` are the three drills, each with its options, rounds, judge and report. They rest on
 //! `stage`, which schedules rounds and has the steps that they share, `service`, which runs the user's commands, `lab`,
-//! which has the cluster, and `evidence`, which measures what a client has done.
+//! which has the cluster, `evidence`, which measures what a client has done, and the `options` that they all have.
 
 mod etcd;
 mod evidence;
@@ -21,12 +21,13 @@ use anyhow::Result;
 use self::etcd::title;
 pub(crate) use self::etcd::{EtcdDrill, EtcdOptions, Plan, Victims, is_after_stop};
 pub(crate) use self::lab::{Etcd, Forward, LabConditions, RequestNamespace, check_space_for_labs};
+use self::leaders::LeadersReport;
 pub(crate) use self::leaders::{LeadersDrill, PairOptions, PairPlan};
 pub(crate) use self::options::{
     BASELINE_KIND, DrillKind, Gate, Judge, Limits, Options, Pattern, Patterns, Request, Service,
 };
-use self::peer::Round;
 pub(crate) use self::peer::{PeerDrill, PeerOptions};
+use self::peer::{PeerReport, Round};
 pub(crate) use self::report::Report;
 pub(crate) use self::service::{ContainerCommand, EngineName, Launch, Placement, Setup};
 use self::stage::Stage;
@@ -38,7 +39,6 @@ use crate::recorded_run::{Ended, Header, begin};
 pub(crate) const DRILL_NAME: &str = "drill";
 
 /// A drill that is ready to run.
-#[expect(clippy::large_enum_variant, reason = "a process has only one")]
 pub(crate) enum Drill {
     Peer(PeerDrill),
     Etcd(EtcdDrill),
@@ -64,19 +64,22 @@ impl Drill {
 
     pub(crate) fn report(&self) -> Report {
         match self {
-            Self::Peer(drill) => Report::Peer(drill.report()),
+            Self::Peer(drill) => Report::Peer(PeerReport { has_gap_limit: drill.setup.options.limits.gap.is_some() }),
             Self::Etcd(drill) => Report::Etcd(drill.report()),
-            Self::Leaders(drill) => Report::Leaders(drill.report()),
+            Self::Leaders(drill) => Report::Leaders(LeadersReport {
+                with_one_copy: drill.with_one_copy.report(),
+                rounds: drill.pair.plans.len(),
+            }),
         }
     }
 
     /// Runs the rounds, then ends what their commands have left running. Returns an error only if it cannot start.
-    pub(crate) fn run(self, record: &Record, cancel: &CancelToken) -> Result<Ended> {
+    pub(crate) fn run(mut self, record: &Record, cancel: &CancelToken) -> Result<Ended> {
         let guard = &begin(record, self.header())?;
         let (setups, own_notes) = match &self {
             Self::Peer(drill) => (vec![&drill.setup], Vec::new()),
             Self::Etcd(drill) | Self::Leaders(LeadersDrill { with_one_copy: drill, .. }) => {
-                (drill.setups(), drill.notes())
+                (drill.jobs.iter().map(|job| &job.setup).collect(), drill.notes())
             }
         };
         for setup in setups {
@@ -88,10 +91,9 @@ impl Drill {
         record.zero();
 
         let stage = Stage::new(record, cancel, guard);
-        // The cleanup may need the cluster, so a borrowed drill outlives it.
-        match self {
-            Self::Peer(ref drill) => drill.run(&stage),
-            Self::Etcd(ref drill) => drill.run(&stage),
+        match &mut self {
+            Self::Peer(drill) => drill.run(&stage),
+            Self::Etcd(drill) => drill.run(&stage),
             Self::Leaders(drill) => drill.run(&stage),
         }
         Ok(stage.finish())

@@ -53,29 +53,35 @@ pub(crate) struct EtcdDrill {
     pub(crate) options: Options,
     pub(crate) etcd: EtcdOptions,
     cluster: ClusterSummary,
-    jobs: Vec<Job>,
+    pub(super) jobs: Vec<Job>,
 }
 
-struct Job {
+/// Dropping it removes its private cluster, but not its work directory.
+pub(super) struct Job {
     /// Counted from 1. `None` for the only job, which no message names.
     number: Option<usize>,
     options: EtcdOptions,
     etcd: Arc<Etcd>,
-    setup: Setup,
+    pub(super) setup: Setup,
 }
 
 impl EtcdOptions {
     /// The `kind` of each round in its report, in order.
     pub(super) fn round_names(&self) -> Vec<&'static str> {
-        round_names(&self.plans)
+        let baseline = (!self.plans.is_empty()).then_some(BASELINE_KIND);
+        baseline.into_iter().chain(self.plans.iter().map(|plan| plan.name)).collect()
+    }
+
+    fn split(&self, jobs: usize) -> Vec<Self> {
+        split_plans(&self.plans, jobs).into_iter().map(|plans| Self { plans, ..self.clone() }).collect()
     }
 
     /// The dry run, with the `later` rounds at its end. It has no rules, because they depend on the members in use.
     pub(crate) fn list_rounds(&self, options: &Options, later: &[&'static str]) -> Result<DryRun> {
-        let names_of = |plans: &[&'static Plan]| [&round_names(plans), later].concat();
-        let jobs: Vec<_> = split_plans(&self.plans, options.jobs).iter().map(|plans| names_of(plans)).collect();
+        let names_of = |etcd: &Self| [&etcd.round_names(), later].concat();
+        let jobs: Vec<_> = self.split(options.jobs).iter().map(names_of).collect();
         let mut listing = DryRun::default();
-        for (number, name) in (1..).zip(names_of(&self.plans)) {
+        for (number, name) in (1..).zip(names_of(self)) {
             let earlier_rounds = jobs.iter().find_map(|names| names.iter().position(|other| *other == name));
             let earliest = options.settle * u32::try_from(earlier_rounds.unwrap_or_default())?;
             let text = title(name);
@@ -83,11 +89,6 @@ impl EtcdOptions {
         }
         Ok(listing)
     }
-}
-
-fn round_names(plans: &[&Plan]) -> Vec<&'static str> {
-    let baseline = (!plans.is_empty()).then_some(BASELINE_KIND);
-    baseline.into_iter().chain(plans.iter().map(|plan| plan.name)).collect()
 }
 
 /// The title of a round's step.
@@ -104,7 +105,7 @@ impl EtcdDrill {
         version: Option<String>,
         connect: impl Fn(&Options) -> Result<(Etcd, Executor)> + Sync,
     ) -> Result<Self> {
-        let shares = split_plans(&etcd.plans, options.jobs);
+        let shares = etcd.split(options.jobs);
         let tasks = shares.iter().map(|_| || connect(&options));
         let clusters = at_once(tasks.collect()).into_iter().collect::<Result<Vec<_>>>()?;
         let mut members = LabConditions::member_names();
@@ -115,20 +116,15 @@ impl EtcdDrill {
 
         let count = shares.len();
         let mut jobs = Vec::new();
-        for (number, (plans, (cluster, executor))) in (1..).zip(shares.into_iter().zip(clusters)) {
+        for (number, (share, (cluster, executor))) in (1..).zip(shares.into_iter().zip(clusters)) {
             let cluster = Arc::new(cluster);
             let own =
                 if options.jobs > 1 { options.with_name_suffix(&format!("job{number}")) } else { options.clone() };
             let setup = Setup::new(own, executor, launch.clone())?.on_etcd(&cluster, number)?;
             rehearse(&setup, &etcd.plans)?;
-            let options = EtcdOptions { plans, ..etcd.clone() };
-            jobs.push(Job { number: (count > 1).then_some(number), options, etcd: cluster, setup });
+            jobs.push(Job { number: (count > 1).then_some(number), options: share, etcd: cluster, setup });
         }
         Ok(Self { options, etcd, cluster: ClusterSummary { version, members }, jobs })
-    }
-
-    pub(super) fn setups(&self) -> Vec<&Setup> {
-        self.jobs.iter().map(|job| &job.setup).collect()
     }
 
     pub(crate) fn plans_by_job(&self) -> impl Iterator<Item = &[&'static Plan]> {
@@ -161,11 +157,6 @@ impl EtcdDrill {
         for job in &self.jobs {
             stage.keep_work_files(&job.setup, job.number.map(|number| format!("job{number}")).as_deref());
         }
-    }
-
-    /// No round can run afterwards. The work directories stay.
-    pub(super) fn remove_labs(&mut self) {
-        self.jobs.clear();
     }
 
     pub(super) fn report(&self) -> EtcdReport {

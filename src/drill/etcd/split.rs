@@ -23,9 +23,9 @@ pub(super) fn split_plans(plans: &[&'static Plan], jobs: usize) -> Vec<Vec<&'sta
     let mut longest_first = plans.to_vec();
     longest_first.sort_by_key(|plan| Reverse(cost(plan)));
 
-    let mut shares = vec![Vec::new(); jobs.min(plans.len())];
+    let mut shares: Vec<Vec<&Plan>> = vec![Vec::new(); jobs.min(plans.len())];
     for plan in longest_first {
-        let smallest = shares.iter_mut().min_by_key(|share| total_cost(share));
+        let smallest = shares.iter_mut().min_by_key(|share| share.iter().copied().map(cost).sum::<usize>());
         smallest.expect("there is at least one job").push(plan);
     }
 
@@ -43,10 +43,6 @@ fn cost(plan: &Plan) -> usize {
         _ if plan.starts_service() => START_COST,
         _ => 1,
     }
-}
-
-fn total_cost(plans: &[&Plan]) -> usize {
-    plans.iter().copied().map(cost).sum()
 }
 
 #[cfg(test)]

@@ -51,10 +51,12 @@ impl PairOptions {
 }
 
 impl LeadersDrill {
-    pub(super) fn run(mut self, stage: &Stage) {
+    pub(super) fn run(&mut self, stage: &Stage) {
         self.with_one_copy.run(stage);
-        // Frees the disk space for the labs of the pairs.
-        self.with_one_copy.remove_labs();
+        if !self.pair.plans.is_empty() {
+            // Frees the disk space for the labs of the pairs.
+            self.with_one_copy.jobs.clear();
+        }
 
         let first = 1 + self.with_one_copy.etcd.round_names().len();
         let rounds = (first..).zip(self.pair.plans.iter().copied()).collect();
@@ -79,7 +81,7 @@ impl LeadersDrill {
         };
         let end = stage.run_step(&setup, plan.name, step, |context| {
             let report = round::run(plan, &self.pair, &etcd, tested, context)?;
-            Ok(tested.conclude(report))
+            Ok(tested.add_turn(report))
         });
         if end.failed.is_some() {
             stage.keep_work_files(&setup, Some(plan.name));
@@ -99,9 +101,5 @@ impl LeadersDrill {
         setup.work.subdirectories.push(SHARED_SUBDIRECTORY.into());
         setup.work.create(guard, &setup.privilege)?;
         Ok((etcd, setup))
-    }
-
-    pub(super) fn report(&self) -> LeadersReport {
-        LeadersReport { with_one_copy: self.with_one_copy.report(), rounds: self.pair.plans.len() }
     }
 }

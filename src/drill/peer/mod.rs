@@ -31,7 +31,7 @@ impl PeerDrill {
     pub(crate) fn rehearse(&self, dry_run: bool) -> Result<DryRun> {
         let mut listing = DryRun::default();
         let mut earliest = Duration::ZERO;
-        let (options, _) = resolve_roles(&self.setup)?;
+        let options = resolve_roles(&self.setup)?.options;
         for round in self.peer.rounds(&options) {
             let mut parts = Vec::new();
             for fault in round.faults() {
@@ -60,9 +60,5 @@ impl PeerDrill {
             });
         }
         stage.keep_work_files(&self.setup, None);
-    }
-
-    pub(super) fn report(&self) -> PeerReport {
-        PeerReport { has_gap_limit: self.setup.options.limits.gap.is_some() }
     }
 }

@@ -13,7 +13,7 @@ const MESSAGE_CHARS: usize = 29;
 const SAME_EVENT_MS: f64 = 500.0;
 
 pub(crate) struct PeerReport {
-    pub(super) has_gap_limit: bool,
+    pub(crate) has_gap_limit: bool,
 }
 
 impl PeerReport {

@@ -87,7 +87,9 @@ impl Client {
     ) -> Result<Self> {
         let mut launcher = Launcher::new(setup, guard, observer);
         launcher.patterns = options.patterns.clone();
-        if let Some(selector) = options.selectors.first().filter(|_| options.is_inside) {
+        if options.is_inside
+            && let Some(selector) = options.selectors.first()
+        {
             launcher.namespace = Some(Arc::new(Inside::find(&setup.executor.cluster, selector)?.open()?));
         }
         if let Some(etcd) = &setup.etcd {

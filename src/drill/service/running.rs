@@ -15,7 +15,7 @@ use super::process::{Launcher, Party, Process};
 use super::setup::Setup;
 use super::tls_variables::TlsVariables;
 use crate::cleanup::guard::{CleanupAction, Guard};
-use crate::cleanup::service::{ServiceCgroups, ServiceId};
+use crate::cleanup::service::ServiceId;
 use crate::drill::lab::Etcd;
 use crate::drill::options::scope_of_current_thread;
 use crate::inject::Program;
@@ -115,11 +115,6 @@ impl RunningService {
         self.run.as_mut().map_or(Ok(None), Process::exit)
     }
 
-    /// Lists and freezes the service's processes, including those in its containers. `None` without `--etcd`.
-    pub(super) fn cgroups(&self) -> Option<ServiceCgroups> {
-        self.id.as_ref().map(ServiceId::cgroups)
-    }
-
     /// After the command has exited, ends its process group. If a container is still running, stops the whole service.
     pub(super) fn finish_run(&mut self) -> Result<Printed> {
         let Some(run) = self.run.take() else { return Ok(Printed::default()) };
@@ -143,7 +138,8 @@ impl RunningService {
     }
 
     fn end(&mut self, end_processes: fn(&ServiceId) -> Result<()>) -> Result<Option<Printed>> {
-        self.had_container_outside |= !self.has_containers() && self.is_running_program("docker");
+        let has_containers = self.id.as_ref().is_some_and(|id| id.containers.is_some());
+        self.had_container_outside |= !has_containers && self.is_running_program("docker");
 
         let stopped = self.id.as_ref().map_or(Ok(()), end_processes);
         let printed = self.run.take().map(Process::end).transpose();
@@ -151,12 +147,8 @@ impl RunningService {
         printed
     }
 
-    fn has_containers(&self) -> bool {
-        self.id.as_ref().is_some_and(|id| id.containers.is_some())
-    }
-
     fn is_running_program(&self, name: &str) -> bool {
-        let pids = self.cgroups().and_then(|cgroups| cgroups.processes().ok()).unwrap_or_default();
+        let pids = self.id.as_ref().and_then(|id| id.cgroups().processes().ok()).unwrap_or_default();
         pids.into_iter().filter_map(Stat::of).any(|stat| stat.name == name)
     }
 }

@@ -26,14 +26,14 @@ pub(crate) struct RoundContext<'a> {
     pub(crate) cancel: &'a CancelToken,
     pub(crate) faults: &'a Faults<'a>,
     pub(crate) guard: &'a Guard,
-    pub(crate) signs: &'a Signs,
+    pub(crate) noticed: &'a Noticed,
     /// The number of the round's step in the record.
     pub(crate) step: String,
 }
 
 /// What any round of the drill has noticed so far.
 #[derive(Default)]
-pub(crate) struct Signs {
+pub(crate) struct Noticed {
     /// Set once a program that outlives the rounds has counted as part of the client.
     pub(crate) has_followed: AtomicBool,
     pub(super) is_overloaded: AtomicBool,

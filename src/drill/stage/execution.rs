@@ -110,7 +110,7 @@ impl<'a> Execution<'a> {
 
     fn warn_of_overload(&self, paused: Duration, elapsed: Duration) {
         let is_overloaded = paused > NOTABLE_PAUSE.max(elapsed / 4);
-        if is_overloaded && !self.context.signs.is_overloaded.swap(true, Ordering::Relaxed) {
+        if is_overloaded && !self.context.noticed.is_overloaded.swap(true, Ordering::Relaxed) {
             self.context.record.note(format!(
                 "this machine is overloaded: drill could not run for {} of {}, so rounds may be slow and UNTESTED",
                 text(paused),

@@ -29,7 +29,7 @@ impl Execution<'_> {
             if names.is_empty() {
                 break;
             }
-            self.context.signs.has_followed.store(true, Ordering::Relaxed);
+            self.context.noticed.has_followed.store(true, Ordering::Relaxed);
             self.phase(&format!("looking for the peer's traffic in {}", names.join(", ")));
             since = self.wait_for_peer_traffic(pace, self.client.now())?;
         }

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Error, Result};
 
-use super::context::{RoundContext, Signs};
+use super::context::{Noticed, RoundContext};
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::Guard;
 use crate::cleanup::restore::execute_pending;
@@ -23,12 +23,14 @@ pub(crate) struct Stage<'a> {
     pub(crate) cancel: &'a CancelToken,
     /// There is only one, and so also one marker.
     pub(crate) guard: &'a Guard,
-    signs: Signs,
+    noticed: Noticed,
     results: Mutex<Results>,
 }
 
 #[derive(Default)]
 struct Results {
+    /// Set after an error in any job. No job starts another step then.
+    is_broken: bool,
     ends: Vec<StepEnd>,
     cleanup_errors: Vec<Error>,
     work_files: WorkFiles,
@@ -45,17 +47,18 @@ pub(crate) struct StepEnd {
 
 impl<'a> Stage<'a> {
     pub(crate) fn new(record: &'a Record, cancel: &'a CancelToken, guard: &'a Guard) -> Self {
-        Self { record, cancel, guard, signs: Signs::default(), results: Mutex::default() }
+        Self { record, cancel, guard, noticed: Noticed::default(), results: Mutex::default() }
     }
 
-    /// Gives each of `jobs` threads the next task as soon as it is free. `run` also gets the job's number, from 1.
+    /// Gives each of `jobs` threads the next task as soon as it is free. `run` also gets the job's number, from 1, and
+    /// returns the error of its cleanup.
     pub(crate) fn schedule<T: Send>(&self, jobs: usize, tasks: Vec<T>, run: impl Fn(T, usize) -> Result<()> + Sync) {
         let numbers = 1..=jobs.min(tasks.len());
         let pending = Mutex::new(tasks.into_iter());
-        let next_task = || lock(&pending).next().filter(|_| !self.has_ended());
+        let next_task = || if self.has_ended() { None } else { lock(&pending).next() };
         let work = &|job| {
             while let Some(task) = next_task() {
-                run(task, job).unwrap_or_else(|error| self.add_cleanup_error(error));
+                run(task, job).unwrap_or_else(|error| lock(&self.results).cleanup_errors.push(error));
             }
             Ok(())
         };
@@ -76,17 +79,13 @@ impl<'a> Stage<'a> {
     }
 
     pub(crate) fn add(&self, end: StepEnd) {
-        lock(&self.results).ends.push(end);
+        let mut results = lock(&self.results);
+        results.is_broken |= end.error.is_some();
+        results.ends.push(end);
     }
 
-    fn add_cleanup_error(&self, error: Error) {
-        lock(&self.results).cleanup_errors.push(error);
-    }
-
-    /// After an error in any job, none starts another step.
     fn has_ended(&self) -> bool {
-        let Results { ends, cleanup_errors, .. } = &*lock(&self.results);
-        self.cancel.is_cancelled() || !cleanup_errors.is_empty() || ends.iter().any(|end| end.error.is_some())
+        self.cancel.is_cancelled() || lock(&self.results).is_broken
     }
 
     /// Does nothing once the drill has ended. The caller must [`add`](Self::add) the result.
@@ -106,7 +105,7 @@ impl<'a> Stage<'a> {
 
         let finished = CancelToken::new();
         let ended = Faults::new(&run_context, record, cancel).and_then(|faults| {
-            let context = RoundContext { setup, record, cancel, faults: &faults, guard, signs: &self.signs, step };
+            let context = RoundContext { setup, record, cancel, faults: &faults, guard, noticed: &self.noticed, step };
             thread::scope(|scope| {
                 let healing = start_in(scope, || faults.heal_on_cancel(&finished))?;
                 let stop_healing = finished.cancel_on_drop();
@@ -116,7 +115,10 @@ impl<'a> Stage<'a> {
             })
         });
         ended.unwrap_or_else(|error| {
-            self.add_cleanup_error(error);
+            // The service must not go on under a fault that could not be healed.
+            let mut results = lock(&self.results);
+            results.is_broken = true;
+            results.cleanup_errors.push(error);
             StepEnd::default()
         })
     }
@@ -141,10 +143,12 @@ impl<'a> Stage<'a> {
 
         let step = context.step.clone();
         let failed = failed.map(|reason| format!("step {step}, {title}: {reason}"));
-        StepEnd { step, failed, error: result.err().and_then(Failure::into_error), has_pending_turn }
+        let error = result.err().and_then(Failure::into_error);
+        lock(&self.results).is_broken |= error.is_some();
+        StepEnd { step, failed, error, has_pending_turn }
     }
 
-    /// Saves the setup's work files in the record. Only the first call may omit the directory.
+    /// Saves the setup's work files in the record. Those without a directory replace all earlier ones.
     pub(crate) fn keep_work_files(&self, setup: &Setup, directory: Option<&str>) {
         let files = WorkFiles::open(&setup.work, &setup.privilege, self.record);
         match directory {
@@ -155,7 +159,7 @@ impl<'a> Stage<'a> {
 
     /// Ends what the commands have left running, and completes the record.
     pub(crate) fn finish(self) -> Ended {
-        let Results { mut ends, mut cleanup_errors, work_files } = take(&mut *lock(&self.results));
+        let Results { mut ends, mut cleanup_errors, work_files, .. } = take(&mut *lock(&self.results));
         ends.sort_by_key(|end| step_order(&end.step));
         let failed = ends.iter().filter_map(|end| end.failed.clone()).collect();
         let first_error = ends.into_iter().find_map(|end| end.error);

@@ -25,7 +25,7 @@ fn the_timeline_gets_a_gap_only_for_a_client_that_stalls() {
     let gaps = |mut case: Case| case.trace().gaps(ms(1995), ms(END), case.pace().stall());
     assert_eq!(gaps(Case::reading(DeadHost).ok(12_500..END)), [[ms(1995), ms(12_500)]]);
     assert_eq!(gaps(Case::reading(DeadHost)), [[ms(1995), ms(END)]]);
-    assert!(gaps(Case::reading(DeadHost).ok(2000..END)).is_empty());
+    assert_eq!(gaps(Case::reading(DeadHost).ok(2000..END)).first(), None);
 }
 
 #[test]

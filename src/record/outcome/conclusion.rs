@@ -23,7 +23,7 @@ pub(crate) fn passed(summary: impl Into<String>) -> Conclusion {
 }
 
 pub(crate) fn failed(code: &'static str, summary: impl Into<String>) -> Conclusion {
-    Conclusion { result: Failed, ..unproven(code, summary) }
+    Conclusion { result: Failed, ..untested_by_client(code, summary) }
 }
 
 /// Untested because of the cluster, the fault or drill.
@@ -33,7 +33,7 @@ pub(crate) fn untested(code: &'static str, summary: impl Into<String>) -> Conclu
 }
 
 /// Untested because of the service or its requests.
-pub(crate) fn unproven(code: &'static str, summary: impl Into<String>) -> Conclusion {
+pub(crate) fn untested_by_client(code: &'static str, summary: impl Into<String>) -> Conclusion {
     Conclusion { is_due_to_client: true, ..untested(code, summary) }
 }
 

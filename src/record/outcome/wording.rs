@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::conclusion::{Conclusion, failed, nonzero_seconds, passed, seconds, skipped, unproven, untested};
+use super::conclusion::{Conclusion, failed, nonzero_seconds, passed, seconds, skipped, untested, untested_by_client};
 use super::{Breach, CacheSign, Cause, CheckKind, Lapse, Note, Outcome, Shortage};
 
 const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits until the service shows it";
@@ -66,42 +66,42 @@ impl Outcome {
                 .reason(format!("the service did not use {victims} during the failure"))
                 .hint(WRITE_AND_WAIT),
             Self::Cached(sign) => {
-                unproven("cached", "answered only from its cache").reason(cache_reason(sign, victims)).hint(WRITE_AND_WAIT)
+                untested_by_client("cached", "answered only from its cache").reason(cache_reason(sign, victims)).hint(WRITE_AND_WAIT)
             }
-            Self::WatchesMissing(None) => unproven("watches-missing", "its watch did not resume")
+            Self::WatchesMissing(None) => untested_by_client("watches-missing", "its watch did not resume")
                 .reason("the service's watch was not seen to resume, and --request does not test it (--allow-offline accepts that)")
                 .hint(WRITE_AND_WAIT),
             Self::WatchesMissing(Some(shortage)) => missing("watches-missing", *shortage, "watches")
                 .hint("open every watch again after an error, and make --request test each watch and each worker"),
-            Self::NoEvents => unproven("no-events", "its watches got no events")
+            Self::NoEvents => untested_by_client("no-events", "its watches got no events")
                 .reason(
                     "etcd sent no event to any watch after the heal, and --request did not notice (--allow-offline \
                      accepts that)",
                 )
                 .hint(WRITE_AND_WAIT),
-            Self::WatchCancelled => unproven("watch-cancelled", "etcd cancelled a watch")
+            Self::WatchCancelled => untested_by_client("watch-cancelled", "etcd cancelled a watch")
                 .reason(
                     "the service did not replace a watch that etcd cancelled at a compacted revision (--allow-offline \
                      accepts that)",
                 )
                 .hint("read the keys again, drop the deleted ones, and watch from the revision of that read"),
-            Self::CatchUpUnproven => unproven("catch-up-unproven", "may have missed changes")
+            Self::CatchUpUnproven => untested_by_client("catch-up-unproven", "may have missed changes")
                 .reason("the request did not show that the service caught up after the outage")
                 .hint(
                     "use a --request that writes a watched key and waits, with no timeout of its own, until the \
                      service shows the new value; if the service only holds a lock, use one that writes nothing and \
                      fails without the lock; --accept excuses this round",
                 ),
-            Self::LongLease => unproven("long-lease", "a lease did not end")
+            Self::LongLease => untested_by_client("long-lease", "a lease did not end")
                 .reason("the service recovered, but did not have to register again")
                 .hint("give the service a TTL of at most 60s in this test, or use a --down above the TTL; --accept \
                      long-outage excuses this round"),
-            Self::MissedFirstWrite => unproven("catch-up-unproven", "may have missed changes")
+            Self::MissedFirstWrite => untested_by_client("catch-up-unproven", "may have missed changes")
                 .reason("the service did not show a value that the request wrote while it started")
                 .hint("retry the first read until it succeeds; if the start script writes that key, move it to --setup"),
             Self::KeysMissing(shortage) => missing("keys-missing", *shortage, "keys with a lease")
                 .hint("when a lease has expired, get a new one and write its keys again; make --request test them"),
-            Self::EndlessConnect(time) => unproven("endless-connect", "a connect did not time out")
+            Self::EndlessConnect(time) => untested_by_client("endless-connect", "a connect did not time out")
                 .reason(format!(
                     "a connect to {victims} waited for {}, and may block a part of the service",
                     seconds(*time)
@@ -137,13 +137,13 @@ impl Outcome {
             Self::ServiceDown { since, was_restarted: false, error } => untested("service-down", "the service is down")
                 .reason(format!("the service has not worked since {since}: {error}"))
                 .hint("restart the service, and select the remaining rounds with --kinds"),
-            Self::StartsOnlyOnce(error) => unproven("starts-only-once", "the service cannot be started twice")
+            Self::StartsOnlyOnce(error) => untested_by_client("starts-only-once", "the service cannot be started twice")
                 .reason(format!("a second start without a fault did not work: {error}"))
                 .hint(format!("{RUN_TWICE}, or name the start rounds in --accept")),
             Self::NotStopped(error) => untested("not-stopped", "drill could not stop the service")
                 .reason(error.clone())
                 .hint("start the service directly, and not through sudo or a service manager"),
-            Self::BrokenAfterRestart(error) => unproven("broken-after-restart", "broken after a restart")
+            Self::BrokenAfterRestart(error) => untested_by_client("broken-after-restart", "broken after a restart")
                 .reason(format!("after a restart without a fault, the service watched etcd but did not work: {error}"))
                 .hint("at each start, read all keys, and drop those that were deleted while the service was down"),
             Self::NeverTried(member) => untested("not-affected", "the failure did not affect the service")
@@ -273,7 +273,7 @@ fn cache_reason(sign: &CacheSign, victims: &str) -> String {
 }
 
 fn missing(code: &'static str, Shortage { found, expected, length }: Shortage, what: &str) -> Conclusion {
-    unproven(code, format!("{} of {expected} {what} missing", expected - found)).reason(format!(
+    untested_by_client(code, format!("{} of {expected} {what} missing", expected - found)).reason(format!(
         "the number of {what} on healthy members fell from {expected} to {found} for {}, and --request did not \
          notice (--allow-offline accepts that)",
         seconds(length)

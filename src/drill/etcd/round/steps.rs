@@ -67,7 +67,7 @@ impl Turn<'_, '_> {
         }
         match self.plan.failure {
             Failure::StartUnder(_) => executed = self.start_service(victims)?,
-            Failure::Node(verb) => self.apply(verb, victims)?,
+            Failure::Node(verb) => self.execution.apply_to_members(self.state.etcd, verb, victims)?,
             Failure::Roll => self.roll(victims)?,
             Failure::Fault(_) | Failure::Flap(_) | Failure::Isolate | Failure::Unplug => {}
         }
@@ -78,7 +78,7 @@ impl Turn<'_, '_> {
         let mut executed = Executed { at: self.execution.client.sample()?, ..Executed::default() };
         match step {
             Step::Heal => self.execution.remove_rules()?,
-            Step::Apply(verb) => self.apply(verb, victims)?,
+            Step::Apply(verb) => self.execution.apply_to_members(self.state.etcd, verb, victims)?,
             Step::MoveLeader => self.move_leader_off(victims)?,
             Step::MakeLeader => self.make_leader(&victims[0])?,
             Step::FlushLogins => self.flush_logins()?,
@@ -159,10 +159,6 @@ impl Turn<'_, '_> {
         Ok(members.iter().any(|member| here.contains(member)) && here != etcd.names())
     }
 
-    fn apply(&mut self, verb: Verb, victims: &[String]) -> Result<()> {
-        self.execution.apply_to_members(self.state.etcd, verb, victims)
-    }
-
     /// Stops the next member only once the cluster is healthy again.
     fn roll(&mut self, victims: &[String]) -> Result<(), Stop> {
         let health = self.state.health;
@@ -170,12 +166,12 @@ impl Turn<'_, '_> {
         for victim in victims.chunks(1) {
             self.execution.phase(&format!("restarting {}", victim[0]));
             self.steer_checks_away_from(victim)?;
-            self.apply(Verb::Stop, victim)?;
+            self.execution.apply_to_members(self.state.etcd, Verb::Stop, victim)?;
             let was_down = self.confirm_stop(victim)?;
             let found = health.summary();
             self.abandon_request_without_quorum();
 
-            self.apply(Verb::Start, victim)?;
+            self.execution.apply_to_members(self.state.etcd, Verb::Start, victim)?;
             self.state.disturbed = Instant::now();
             if !was_down {
                 return Err(Outcome::NotConfirmed(found).into());

@@ -244,8 +244,7 @@ impl PairRecording {
         if self.failure.victims == Victims::Standby { other(self.leader) } else { self.leader }
     }
 
-    /// The copies that lose etcd for longer than their lease lasts.
-    pub(super) fn victims(&self) -> Vec<usize> {
+    pub(super) fn copies_losing_lease(&self) -> Vec<usize> {
         match self.failure.victims {
             _ if self.failure.demand == Demand::NoTakeover => Vec::new(),
             Victims::Both => vec![self.leader, other(self.leader)],
@@ -254,7 +253,7 @@ impl PairRecording {
     }
 
     fn is_cut_off(&self, copy: usize, span: Span) -> bool {
-        self.victims().contains(&copy) && !self.failure.freezes() && self.fault.overlaps(span)
+        self.copies_losing_lease().contains(&copy) && !self.failure.freezes() && self.fault.overlaps(span)
     }
 
     /// When the copy has said yes in a steady term while it could reach a quorum, since the start of the failure.

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use super::recording::{Answer, CopyRecording, MIN_TERM, NotReady, PairRecording, Span, other};
 use crate::drill::leaders::plan::{Demand, Step};
-use crate::record::outcome::{Conclusion, Outcome, failed, nonzero_seconds, passed, seconds, unproven, untested};
+use crate::record::outcome::{
+    Conclusion, Outcome, failed, nonzero_seconds, passed, seconds, untested, untested_by_client,
+};
 
 /// A longer pause of drill could hide two leaders.
 const MAX_PAUSE: Duration = Duration::from_secs(3);
@@ -53,7 +55,10 @@ impl PairRecording {
     }
 
     fn needless_takeover(&self) -> Option<Conclusion> {
-        let after = seconds(self.takeover().filter(|_| self.failure.demand == Demand::NoTakeover)?);
+        if self.failure.demand != Demand::NoTakeover {
+            return None;
+        }
+        let after = seconds(self.takeover()?);
         let standby = self.name(other(self.leader));
         let reason = format!("{standby} took over {after} after the leader first lost etcd for 0.2 s");
         let hint = "renew the lease as soon as the connection is back, and give it up only when it has expired";
@@ -119,7 +124,7 @@ impl PairRecording {
             format!("--leads was slow or timed out on {copy} for {}, so both copies may have led", seconds(length));
         let hint = "use a check that answers without etcd: test the leader's work itself, such as the age of a file that \
                     it keeps writing, or a status URL that only reads a flag; a timeout in the check does not help";
-        Some(unproven("step-down-unseen", format!("{copy} did not answer")).reason(reason).hint(hint))
+        Some(untested_by_client("step-down-unseen", format!("{copy} did not answer")).reason(reason).hint(hint))
     }
 
     fn not_affected(&self) -> Conclusion {

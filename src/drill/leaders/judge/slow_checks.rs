@@ -18,7 +18,7 @@ const MIN_SLOW_TIME: Duration = Duration::from_secs(2);
 impl PairRecording {
     /// Finds a victim whose checks were slow while the other copy led, or was slow too. Also returns for how long.
     pub(super) fn unseen_step_down(&self) -> Option<(usize, Duration)> {
-        for copy in self.victims() {
+        for copy in self.copies_losing_lease() {
             let mut may_lead = self.copies[other(copy)].leading_spans();
             may_lead.extend(self.slow_spans(other(copy)));
 

@@ -1,4 +1,4 @@
-//! Each case draws a round, with one character per second. `cli/commands/drill/pair_replay_tests.rs` has real rounds.
+//! Each case draws a round, with one character per second. `drill/tests/leaders_replay.rs` has real rounds.
 
 use std::time::Duration;
 

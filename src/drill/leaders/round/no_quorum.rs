@@ -27,7 +27,7 @@ pub(crate) struct TestedMembers(Vec<String>);
 impl TestedMembers {
     /// A turn that has passed needs another if its leader used a member that no turn has cut off. Only
     /// `leader-no-quorum` reports members, so the other rounds have one turn.
-    pub(crate) fn conclude(&mut self, report: RoundReport) -> RoundReport {
+    pub(crate) fn add_turn(&mut self, report: RoundReport) -> RoundReport {
         let roles = report.etcd.as_ref().map_or_default(|etcd| etcd.roles.clone());
         self.0.extend(roles.members);
         let has_untested = roles.members_in_use.iter().any(|member| !self.0.contains(member));

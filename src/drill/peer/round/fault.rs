@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
-use super::Turn;
+use super::Attempt;
 use crate::drill::evidence::{Assume, Evidence, FaultHistory, Pace, RELIABLY_INTERRUPTIBLE};
 use crate::drill::options::{DrillKind, Judge, Limits};
 use crate::drill::peer::judge::{skipped, unobserved};
@@ -43,7 +43,7 @@ fn evidence<'a>(log: &'a Log, fault: &'a FaultHistory, pace: Pace, limits: Limit
     Evidence { trace: &log.trace, sockets: &log.sockets, fault, pace, limits, assume: Assume::Best }
 }
 
-impl Turn<'_> {
+impl Attempt<'_> {
     /// `None` if a role has moved.
     pub(super) fn with_fault(&mut self, kind: DrillKind, pace: Pace) -> Result<Option<RoundReport>> {
         let is_command = self.log().judge == Some(Judge::ExitCode);
@@ -120,8 +120,8 @@ impl Turn<'_> {
     /// A service that outlives the rounds may have died of an earlier one, which has already failed the drill.
     fn report_not_working(&mut self, kind: DrillKind) -> Result<RoundReport> {
         let error = self.execution.not_working(&format!("stopped working before {}", kind.name()));
-        let is_fresh =
-            self.round.options.command.is_some() && !self.execution.context.signs.has_followed.load(Ordering::Relaxed);
+        let is_fresh = self.round.options.command.is_some()
+            && !self.execution.context.noticed.has_followed.load(Ordering::Relaxed);
         if is_fresh || !self.shared.has_failed_round.load(Ordering::Relaxed) {
             return Err(error);
         }

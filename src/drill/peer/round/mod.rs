@@ -36,7 +36,7 @@ pub(super) struct Shared {
 }
 
 /// One attempt at a round.
-struct Turn<'a> {
+struct Attempt<'a> {
     execution: Execution<'a>,
     round: &'a Round<'a>,
     roles: &'a Aliases,
@@ -44,11 +44,17 @@ struct Turn<'a> {
     netlink_sockets: Sockets,
 }
 
+/// Options with nodes in place of their roles.
+pub(super) struct Resolved {
+    pub(super) options: Options,
+    roles: Aliases,
+}
+
 impl Round<'_> {
     /// The round without a fault must run first.
     pub(super) fn run(&self, context: &RoundContext, shared: &Shared) -> Result<RoundReport> {
         for _ in 0..MAX_ATTEMPTS {
-            let (options, roles) = resolve_roles(context.setup)?;
+            let Resolved { options, roles } = resolve_roles(context.setup)?;
             if let Some(report) = (Round { options: &options, ..*self }).attempt(context, shared, &roles)? {
                 shared.has_failed_round.fetch_or(report.result == RoundResult::Failed, Ordering::Relaxed);
                 let roles = roles.iter().map(|(role, nodes)| (role.to_owned(), nodes.to_vec())).collect();
@@ -87,37 +93,37 @@ impl Round<'_> {
 
         let execution = Execution::new(context, options, &mut client, &faults);
         execution.phase(if options.command.is_some() { "starting the client" } else { "sending requests" });
-        let mut turn = Turn { execution, round: self, roles, shared, netlink_sockets: Sockets::default() };
+        let mut attempt = Attempt { execution, round: self, roles, shared, netlink_sockets: Sockets::default() };
         let result = match self.kind.zip(baseline) {
-            Some((kind, baseline)) => turn.with_fault(kind, baseline.pace),
-            None => turn.execution.without_fault(options.down).map(|(found, report)| {
+            Some((kind, baseline)) => attempt.with_fault(kind, baseline.pace),
+            None => attempt.execution.without_fault(options.down).map(|(found, report)| {
                 shared.baseline.get_or_init(|| found);
                 Some(report)
             }),
         };
 
         // What the client prints when it is terminated does not count.
-        let trace = turn.execution.client.log().trace.clone();
-        let ended = context.heal().and(turn.execution.client.end());
+        let trace = attempt.execution.client.log().trace.clone();
+        let ended = context.heal().and(attempt.execution.client.end());
         if !matches!(result, Ok(None)) {
-            turn.execution.record(&trace);
+            attempt.execution.record(&trace);
         }
-        result.and_then(|attempt| ended.map(|()| attempt))
+        result.and_then(|report| ended.map(|()| report))
     }
 }
 
-impl Turn<'_> {
+impl Attempt<'_> {
     fn log(&self) -> MutexGuard<'_, Log> {
         self.execution.client.log()
     }
 
     fn has_role_moved(&self) -> Result<bool> {
-        Ok(!self.roles.is_empty() && resolve_roles(self.execution.context.setup)?.1 != *self.roles)
+        Ok(!self.roles.is_empty() && resolve_roles(self.execution.context.setup)?.roles != *self.roles)
     }
 }
 
-/// Returns the options with the nodes that have their roles now, and those nodes.
-pub(super) fn resolve_roles(setup: &Setup) -> Result<(Options, Aliases)> {
+/// Looks up which nodes have the roles now.
+pub(super) fn resolve_roles(setup: &Setup) -> Result<Resolved> {
     let cluster = &setup.executor.cluster;
     let mut options = setup.options.clone();
     let mut roles = Aliases::default();
@@ -131,5 +137,5 @@ pub(super) fn resolve_roles(setup: &Setup) -> Result<(Options, Aliases)> {
         // A remote commit is scheduled ahead, which would distort the times.
         Targets::open(cluster, &options.selectors)?.require_local("drill")?;
     }
-    Ok((options, roles))
+    Ok(Resolved { options, roles })
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::Turn;
+use super::Attempt;
 use crate::drill::evidence::Pace;
 use crate::drill::options::Judge;
 use crate::drill::stage::MAX_STARTS;
 use crate::linux::thread::lock;
 
-impl Turn<'_> {
+impl Attempt<'_> {
     /// Returns the time since which the client has worked, or `None` if it does not work. A client that still does not
     /// use the peer gets the fault anyway, and the verdict tells whether that tested anything.
     pub(super) fn warm_up(&mut self, pace: Pace) -> Result<Option<Duration>> {

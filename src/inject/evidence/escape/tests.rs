@@ -99,7 +99,7 @@ fn status_and_the_verdict_report_the_same_move_of_a_node() {
         let view = FaultView { nodes: Some(&nodes), ..FaultView::of_remote_nodes(vec![remote(&facts, &peers)]) };
         assert_eq!(view.stale_reason().as_deref(), expected);
         assert_eq!(texts(view.detect(&[Stage::Nodes])), Vec::from_iter(expected));
-        assert!(view.detect(&[Stage::Rules, Stage::Targets]).early_ends.is_empty());
+        assert_eq!(view.detect(&[Stage::Rules, Stage::Targets]).early_ends, []);
     }
 }
 

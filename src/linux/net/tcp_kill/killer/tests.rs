@@ -133,7 +133,7 @@ fn a_probe_gives_the_numbers_and_the_next_one_shows_that_the_fin_was_taken() {
     assert!(!probe.is_empty);
     assert!(capture(&mut killer, &segment).is_empty(), "a second copy of the same answer");
     let segment = from_client(&killer, 100, 201);
-    assert!(capture(&mut killer, &segment).is_empty());
+    assert_eq!(capture(&mut killer, &segment), []);
     assert_eq!(killer.outcome(), CloseResult::EndedByChallenge);
 }
 
@@ -142,7 +142,7 @@ fn numbers_that_moved_on_are_followed() {
     let mut killer = with_silent_peer(How::Reset);
     fire_timer(&mut killer);
     let segment = from_client(&killer, 100, 200);
-    assert!(!capture(&mut killer, &segment).is_empty());
+    assert_ne!(capture(&mut killer, &segment), []);
     let segment = from_client(&killer, 100, 300);
     assert_eq!(capture(&mut killer, &segment)[0].seq, 300);
 }
@@ -166,10 +166,10 @@ fn a_fin_that_is_lost_is_sent_again_and_one_that_is_ignored_was_not_the_first() 
     let segment = from_client(&killer, 100, 200);
     for _ in 0..MAX_FINS {
         assert_eq!(capture(&mut killer, &segment).len(), 2);
-        assert!(capture(&mut killer, &segment).is_empty());
+        assert_eq!(capture(&mut killer, &segment), []);
         fire_timer(&mut killer);
     }
-    assert!(capture(&mut killer, &segment).is_empty());
+    assert_eq!(capture(&mut killer, &segment), []);
     assert_eq!(killer.outcome(), CloseResult::AlreadyGone);
 }
 

@@ -23,12 +23,11 @@ pub(crate) use self::etcd::{EtcdDrill, EtcdOptions, Plan, Victims, is_after_stop
 pub(crate) use self::lab::{Etcd, Forward, LabConditions, RequestNamespace, check_space_for_labs};
 use self::leaders::LeadersReport;
 pub(crate) use self::leaders::{LeadersDrill, PairOptions, PairPlan};
-pub(crate) use self::options::{
-    BASELINE_KIND, DrillKind, Gate, Judge, Limits, Options, Pattern, Patterns, Request, Service,
-};
+pub(crate) use self::options::{DrillKind, Gate, Judge, Limits, Options, Pattern, Patterns, Request, Service};
 pub(crate) use self::peer::{PeerDrill, PeerOptions};
 use self::peer::{PeerReport, Round};
-pub(crate) use self::report::Report;
+use self::report::Report;
+pub(crate) use self::report::Reporter;
 pub(crate) use self::service::{ContainerCommand, EngineName, Launch, Placement, Setup};
 use self::stage::Stage;
 use crate::cleanup::cancel::CancelToken;
@@ -46,7 +45,7 @@ pub(crate) enum Drill {
 }
 
 impl Drill {
-    pub(crate) fn options(&self) -> &Options {
+    fn options(&self) -> &Options {
         match self {
             Self::Peer(drill) => &drill.setup.options,
             Self::Etcd(drill) | Self::Leaders(LeadersDrill { with_one_copy: drill, .. }) => &drill.options,
@@ -54,7 +53,7 @@ impl Drill {
     }
 
     /// The `kind` of each round in its report, in order.
-    pub(crate) fn round_names(&self) -> Vec<&'static str> {
+    fn round_names(&self) -> Vec<&'static str> {
         match self {
             Self::Peer(drill) => drill.rounds().iter().map(Round::name).collect(),
             Self::Etcd(drill) => drill.etcd.round_names(),
@@ -62,7 +61,7 @@ impl Drill {
         }
     }
 
-    pub(crate) fn report(&self) -> Report {
+    fn report(&self) -> Report {
         match self {
             Self::Peer(drill) => Report::Peer(PeerReport { has_gap_limit: drill.setup.options.limits.gap.is_some() }),
             Self::Etcd(drill) => Report::Etcd(drill.report()),

@@ -1,11 +1,20 @@
-//! Renders the rounds of a drill.
+//! Renders a drill's events for the terminal, as JSON and for the record.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use crate::drill::etcd::{ClusterSummary, EtcdReport, LaterRounds};
+use serde_json::{Value, json};
+
+use crate::drill::Drill;
+use crate::drill::etcd::EtcdReport;
 use crate::drill::leaders::LeadersReport;
+use crate::drill::options::BASELINE_KIND;
 use crate::drill::peer::PeerReport;
-use crate::record::{RoundReport, RunResult};
+use crate::mask::mask;
+use crate::record::{
+    DrillReport, Event, FORMAT, INSIDE_RECORD, RoundReport, RoundResult, RunResult, Stamped, step_order,
+};
+use crate::recorded_run::Ended;
+use crate::render;
 
 pub(crate) enum Report {
     Peer(PeerReport),
@@ -27,15 +36,83 @@ impl Report {
     pub(crate) fn verdict(&self, rows: &[&RoundReport], result: RunResult, accepted: &[&str]) -> String {
         match self {
             Self::Peer(report) => report.verdict(rows, result, accepted),
-            Self::Etcd(report) => report.verdict(rows, result, accepted, LaterRounds::default()),
+            Self::Etcd(report) => report.verdict(rows, result, accepted, 0, Vec::new()),
             Self::Leaders(report) => report.verdict(rows, result, accepted),
         }
     }
+}
 
-    pub(crate) fn cluster(&self) -> Option<&ClusterSummary> {
-        match self {
-            Self::Peer(_) => None,
-            Self::Etcd(report) | Self::Leaders(LeadersReport { with_one_copy: report, .. }) => Some(&report.cluster),
+/// Has what the record's events lack.
+pub(crate) struct Reporter {
+    report: Report,
+    round_names: Vec<&'static str>,
+    accepted: Vec<&'static str>,
+    out: Option<PathBuf>,
+}
+
+impl Reporter {
+    pub(crate) fn new(drill: &Drill, out: Option<PathBuf>) -> Self {
+        let accepted = drill.options().gate.accepted.clone();
+        Self { report: drill.report(), round_names: drill.round_names(), accepted, out }
+    }
+
+    pub(crate) fn document(&self, events: &[Stamped], ended: &Ended) -> Value {
+        let mut document = json!({
+            "format": render::FORMAT,
+            "outcome": ended.outcome,
+            "failed": ended.failed.iter().map(|line| mask(line)).collect::<Vec<_>>(),
+            "took_ms": took_ms(events),
+            "record": self.out.as_ref().map(|directory| json!({ "directory": directory, "format": FORMAT })),
+            "rounds": rounds(events),
+        });
+        if let Report::Etcd(report) | Report::Leaders(LeadersReport { with_one_copy: report, .. }) = &self.report {
+            document["etcd"] = json!(report.cluster);
+        }
+        document
+    }
+
+    /// The report for the terminal.
+    pub(crate) fn text(&self, events: &[Stamped], outcome: RunResult) -> String {
+        let rounds = rounds(events);
+        let verdict = self.verdict(&rounds, outcome);
+        let record = self.out.as_ref().map(|directory| format!("; record saved in {}", directory.display()));
+
+        let mut sections = self.report.sections(&rounds, self.out.as_deref());
+        sections.push(format!("drill: {verdict} [{:.1} s]{}\n", took_ms(events) / 1e3, record.unwrap_or_default()));
+        sections.join("\n")
+    }
+
+    /// The same for the record. A running drill has no `outcome`.
+    pub(crate) fn for_record(&self, events: &[Stamped], outcome: Option<RunResult>) -> DrillReport {
+        let rounds = rounds(events);
+        DrillReport {
+            round_names: self.round_names.clone(),
+            body: self.report.sections(&rounds, Some(Path::new(INSIDE_RECORD))).join("\n"),
+            verdict: outcome.map(|outcome| self.verdict(&rounds, outcome)),
         }
     }
+
+    fn verdict(&self, rounds: &[&RoundReport], outcome: RunResult) -> String {
+        let with_faults = &rounds[rounds.partition_point(|round| round.kind == BASELINE_KIND)..];
+        self.report.verdict(with_faults, outcome, &self.accepted)
+    }
+}
+
+fn rounds(events: &[Stamped]) -> Vec<&RoundReport> {
+    let mut rounds = Vec::new();
+    for Stamped { step, event, .. } in events {
+        if let Event::Round(round) = event {
+            rounds.push((step.as_deref().unwrap_or_default(), &**round));
+        }
+    }
+    rounds.sort_by_key(|(step, _)| step_order(step));
+
+    // Each job of `--etcd` has a round without a fault. The report has one, and never hides one that did not pass.
+    let baselines = rounds.partition_point(|(_, round)| round.kind == BASELINE_KIND);
+    let shown = rounds.drain(..baselines).min_by_key(|(_, round)| round.result == RoundResult::Passed);
+    shown.into_iter().chain(rounds).map(|(_, round)| round).collect()
+}
+
+fn took_ms(events: &[Stamped]) -> f64 {
+    events.last().map_or(0.0, |last| last.ms)
 }

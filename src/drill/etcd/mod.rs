@@ -22,7 +22,7 @@ use self::health::{HealthLog, watch_health};
 pub(super) use self::judge::{BeforeFailure, Census, Changes, Counts, FailedCheck, Grace, Observations, Recording};
 pub(crate) use self::plan::{Plan, Victims};
 pub(crate) use self::report::is_after_stop;
-pub(super) use self::report::{ClusterSummary, EtcdReport, LaterRounds};
+pub(super) use self::report::{ClusterSummary, EtcdReport};
 use self::round::EtcdRounds;
 use self::split::split_plans;
 use crate::cleanup::cancel::CancelToken;
@@ -31,7 +31,7 @@ use crate::drill::options::{BASELINE_KIND, NO_FAULT, Options};
 use crate::drill::service::{Launch, Setup};
 use crate::drill::stage::{Stage, StepEnd, step_id};
 use crate::error::{Missing, Usage, is_of};
-use crate::fault::{Kind, joined};
+use crate::fault::joined;
 use crate::linux::thread::{at_once, start_in};
 use crate::ops::Executor;
 use crate::recorded_run::{DryRun, DryRunStep};
@@ -121,7 +121,9 @@ impl EtcdDrill {
             let own =
                 if options.jobs > 1 { options.with_name_suffix(&format!("job{number}")) } else { options.clone() };
             let setup = Setup::new(own, executor, launch.clone())?.on_etcd(&cluster, number)?;
-            rehearse(&setup, &etcd.plans)?;
+            for kind in Plan::fault_kinds(&etcd.plans) {
+                setup.rehearse(setup.options.on_targets(setup.options.fault(kind)), false)?;
+            }
             jobs.push(Job { number: (count > 1).then_some(number), options: share, etcd: cluster, setup });
         }
         Ok(Self { options, etcd, cluster: ClusterSummary { version, members }, jobs })
@@ -162,18 +164,6 @@ impl EtcdDrill {
     pub(super) fn report(&self) -> EtcdReport {
         EtcdReport { cluster: self.cluster.clone(), options: self.etcd.clone(), limits: self.options.limits }
     }
-}
-
-/// Validates each kind of fault once, so that a drill does not fail after several rounds.
-fn rehearse(setup: &Setup, plans: &[&Plan]) -> Result<()> {
-    let options = &setup.options;
-    let mut kinds = vec![Kind::DeadHost];
-    for kind in plans.iter().filter_map(|plan| plan.fault_kind()) {
-        if !kinds.contains(&kind) {
-            kinds.push(kind);
-        }
-    }
-    kinds.into_iter().try_for_each(|kind| setup.rehearse(options.on_targets(options.fault(kind)), false).map(drop))
 }
 
 impl Job {

@@ -258,6 +258,12 @@ impl Plan {
         if let Fault(kind) | Flap(kind) | StartUnder(kind) = self.failure { Some(kind) } else { None }
     }
 
+    /// Each kind that these rounds need, once. A dead host always defines which traffic drill observes.
+    pub(super) fn fault_kinds(plans: &[&Self]) -> impl Iterator<Item = Kind> {
+        let is_needed = |kind: &Kind| *kind == SILENT || plans.iter().any(|plan| plan.fault_kind() == Some(*kind));
+        [SILENT, REFUSED, HUNG].into_iter().filter(is_needed)
+    }
+
     /// Whether a working service loses a cluster that lives on without it.
     pub(crate) fn leaves_service_alone(&self) -> bool {
         self.victims == All && !self.effect().is_real() && !self.starts_service()

@@ -32,23 +32,14 @@ pub(crate) struct EtcdReport {
     pub(crate) limits: Limits,
 }
 
-/// What the rounds with two copies add to the last line.
-#[derive(Default)]
-pub(crate) struct LaterRounds {
-    pub(crate) count: usize,
-    pub(crate) omitted: Vec<&'static str>,
-}
-
-impl ClusterSummary {
-    pub(crate) fn describe(&self) -> String {
-        match &self.version {
+impl EtcdReport {
+    pub(crate) fn describe_cluster(&self) -> String {
+        match &self.cluster.version {
             Some(version) => line(&format!("etcd {version}")),
-            None => line(&format!("etcd at {}", self.members.join(", "))),
+            None => line(&format!("etcd at {}", self.cluster.members.join(", "))),
         }
     }
-}
 
-impl EtcdReport {
     /// The heading, the table and its legend. `rounds` begins with the one without a fault.
     pub(crate) fn table(&self, rounds: &[&RoundReport]) -> Option<String> {
         let (baseline, turns) = rounds.split_first()?;
@@ -71,18 +62,20 @@ impl EtcdReport {
     }
 
     /// Counts the rounds, each of which can have several `rows`, and names what has not run.
+    /// `omitted` has the rounds with two copies that have not.
     pub(crate) fn verdict(
         &self,
         rows: &[&RoundReport],
         result: RunResult,
         accepted: &[&str],
-        later: LaterRounds,
+        pair_rounds: usize,
+        mut omitted: Vec<&str>,
     ) -> String {
         let mut verdict = result.text().to_owned();
         if result == RunResult::Unmet {
             let unmet = rows.iter().filter(|row| row.fails_drill());
             let rounds: BTreeSet<_> = unmet.filter(|row| !is_after_stop(row)).map(|row| row.kind).collect();
-            verdict = format!("{} of {} rounds did not pass", rounds.len(), self.options.plans.len() + later.count);
+            verdict = format!("{} of {} rounds did not pass", rounds.len(), self.options.plans.len() + pair_rounds);
         }
         verdict.push_str(&describe_accepted(rows, accepted));
 
@@ -98,7 +91,7 @@ impl EtcdReport {
         if !rows.iter().any(|row| has_reached_fault(row)) {
             return format!("{verdict}; no round was run");
         }
-        let omitted = [later.omitted, self.list_omitted(rows)].concat();
+        omitted.extend(self.list_omitted(rows));
         if omitted.is_empty() { verdict } else { format!("{verdict}; not run: {}", omitted.join(", ")) }
     }
 
@@ -133,7 +126,7 @@ impl EtcdReport {
             (watched, "") => format!("watches through {watched}"),
             (watched, others) => format!("watches through {watched}, and also uses {others}"),
         };
-        line(&format!("{}; the service {usage}", self.cluster.describe())) + "\n"
+        line(&format!("{}; the service {usage}", self.describe_cluster())) + "\n"
     }
 }
 

@@ -1,7 +1,8 @@
 //! The rounds of `--leads`. A new round is a row of the table. A new step also needs its arm in `round/steps.rs`.
 
-use serde::de::Error;
-use serde::{Deserialize, Deserializer, Serialize};
+use derive_more::Display;
+use serde::{Deserialize, Deserializer, de};
+use serde_with::SerializeDisplay;
 
 use self::Demand::{NoTakeover, Takeover, TakeoverAfterKill};
 use self::Step::{
@@ -21,8 +22,8 @@ static PLANS: &[PairPlan] = &[
 ];
 
 /// A recording has only its name.
-#[derive(Debug, Clone, Serialize)]
-#[serde(into = "&str")]
+#[derive(Debug, Display, SerializeDisplay)]
+#[display("{name}")]
 pub(crate) struct PairPlan {
     pub(crate) name: &'static str,
     pub(super) victims: Victims,
@@ -105,14 +106,8 @@ impl Default for &'static PairPlan {
     }
 }
 
-impl From<PairPlan> for &'static str {
-    fn from(plan: PairPlan) -> Self {
-        plan.name
-    }
-}
-
 impl<'de> Deserialize<'de> for &'static PairPlan {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        PairPlan::named(&String::deserialize(deserializer)?).ok_or_else(|| D::Error::custom("unknown round"))
+        PairPlan::named(&String::deserialize(deserializer)?).ok_or_else(|| de::Error::custom("unknown round"))
     }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::plan::PairPlan;
-use crate::drill::etcd::{EtcdReport, LaterRounds};
+use crate::drill::etcd::EtcdReport;
 use crate::record::{CopyReport, PairReport, RoundReport, RunResult, line};
 use crate::render::table;
 
@@ -24,7 +24,7 @@ impl LeadersReport {
         let (with_one_copy, pairs) = rounds.split_at(rounds.partition_point(|round| round.pair().is_none()));
         let mut parts = Vec::from_iter(self.with_one_copy.table(with_one_copy));
         if !pairs.is_empty() {
-            parts.push(table(&self.with_one_copy.cluster.describe(), pairs, self.with_one_copy.limits.for_gaps()));
+            parts.push(table(&self.with_one_copy.describe_cluster(), pairs, self.with_one_copy.limits.for_gaps()));
         }
         parts.extend(EtcdReport::details(rounds, out));
         parts
@@ -33,7 +33,7 @@ impl LeadersReport {
     pub(crate) fn verdict(&self, rows: &[&RoundReport], result: RunResult, accepted: &[&str]) -> String {
         let has_run = |name: &str| rows.iter().any(|row| row.kind == name);
         let omitted = PairPlan::all().map(|plan| plan.name).filter(|name| !has_run(name)).collect();
-        self.with_one_copy.verdict(rows, result, accepted, LaterRounds { count: self.rounds, omitted })
+        self.with_one_copy.verdict(rows, result, accepted, self.rounds, omitted)
     }
 }
 

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::log::Log;
-use super::process::Launcher;
-use super::repeat::{CheckRun, RepeatedCommand};
+use super::process::{CheckRun, Launcher};
+use super::repeat::RepeatedCommand;
 use crate::linux::thread::lock;
 use crate::record::outcome::CheckKind;
 

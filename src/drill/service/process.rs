@@ -21,6 +21,7 @@ use crate::cleanup::job::Job;
 use crate::drill::lab::ETCDCTL_ENDPOINTS;
 use crate::drill::options::{Patterns, Stream};
 use crate::error::Missing;
+use crate::fault::time::text;
 use crate::id::ProcessId;
 use crate::lab;
 use crate::linux::container::launch::is_pointer_to_help;
@@ -65,6 +66,14 @@ pub(crate) struct Process {
     reader: JoinHandle<()>,
     stop_reading: Arc<AtomicBool>,
     printed: Arc<Mutex<Printed>>,
+}
+
+/// One run of a check or a request command.
+pub(crate) struct CheckRun {
+    pub(crate) start: Instant,
+    pub(crate) end: Instant,
+    pub(crate) failure: Option<String>,
+    pub(crate) has_timed_out: bool,
 }
 
 impl Launcher {
@@ -192,6 +201,25 @@ impl Process {
     /// Its exit code, if it has exited.
     pub(super) fn exit(&mut self) -> Result<Option<u8>> {
         Ok(self.job.has_ended()?.then_some(self.job.exit).flatten())
+    }
+
+    /// Takes the process if it has exited, or has run for longer than `limit`.
+    pub(super) fn end_if_over(
+        running: &mut Option<Self>,
+        patterns: &Patterns,
+        limit: Duration,
+    ) -> Result<Option<CheckRun>> {
+        let exit = running.as_mut().map_or(Ok(None), Self::exit)?;
+        let end = Instant::now();
+        let Some(process) = running.take_if(|process| exit.is_some() || end - process.started() > limit) else {
+            return Ok(None);
+        };
+        let start = process.started();
+        let failure = match exit {
+            Some(code) => process.end()?.failure(patterns, code == 0).map(|details| format!("exit {code}{details}")),
+            None => Some(format!("stopped after {}", text(end - start))),
+        };
+        Ok(Some(CheckRun { start, end, failure, has_timed_out: exit.is_none() }))
     }
 
     pub(super) fn last_line(&self) -> Option<String> {

@@ -4,9 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::process::{Launcher, Party, Process};
+use super::process::{CheckRun, Launcher, Party, Process};
 use crate::drill::options::{Patterns, Stream};
-use crate::fault::time::text;
 
 pub(crate) struct RepeatedCommand {
     command: String,
@@ -16,13 +15,6 @@ pub(crate) struct RepeatedCommand {
     /// `None` while the command is off.
     next_start: Option<Instant>,
     running: Option<Process>,
-}
-
-pub(crate) struct CheckRun {
-    pub(crate) start: Instant,
-    pub(crate) end: Instant,
-    pub(crate) failure: Option<String>,
-    pub(crate) has_timed_out: bool,
 }
 
 impl RepeatedCommand {
@@ -61,31 +53,12 @@ impl RepeatedCommand {
 
     /// Discards a run whose flags conflict with the launcher's variables.
     pub(crate) fn take_ended_run(&mut self, launcher: &Launcher) -> Result<Option<CheckRun>> {
-        let ended = self.end_run_if_over()?;
+        // --ok and --error describe the output of a request, so they do not apply.
+        let ended = Process::end_if_over(&mut self.running, &Patterns::default(), self.timeout)?;
         if launcher.take_conflict(&self.command) {
             self.running = None;
             return Ok(None);
         }
         Ok(ended)
-    }
-
-    fn end_run_if_over(&mut self) -> Result<Option<CheckRun>> {
-        let Some(mut process) = self.running.take() else { return Ok(None) };
-        let start = process.started();
-        let exit = process.exit()?;
-        let end = Instant::now();
-        let failure = match exit {
-            // --ok and --error describe the output of a request, so they do not apply.
-            Some(code) => {
-                let details = process.end()?.failure(&Patterns::default(), code == 0);
-                details.map(|details| format!("exit {code}{details}"))
-            }
-            None if end - start > self.timeout => Some(format!("stopped after {}", text(end - start))),
-            None => {
-                self.running = Some(process);
-                return Ok(None);
-            }
-        };
-        Ok(Some(CheckRun { start, end, failure, has_timed_out: exit.is_none() }))
     }
 }

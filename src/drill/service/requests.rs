@@ -12,8 +12,7 @@ use super::http::{Completion, HttpRequest, Reply};
 use super::log::Log;
 use super::process::{Launcher, Party, Process};
 use crate::drill::evidence::Observed;
-use crate::drill::options::{Request, Service};
-use crate::fault::time::text;
+use crate::drill::options::{Patterns, Request, Service};
 use crate::linux::thread::lock;
 
 /// Limits the threads and open files. Beyond it, a request of medium age is abandoned: the oldest show how long the
@@ -43,9 +42,11 @@ pub(crate) struct Requests {
     pub(super) last_error: Option<String>,
 }
 
+#[expect(clippy::large_enum_variant, reason = "all requests of a drill are of one kind")]
 enum Pending {
     Http(HttpRequest),
-    Shell(Box<Process>),
+    /// `None` once it has ended.
+    Shell(Option<Process>),
 }
 
 impl Requests {
@@ -69,7 +70,7 @@ impl Requests {
     /// When the latest shell command started, if it is still running.
     pub(super) fn running_since(&self) -> Option<Instant> {
         match self.pending.last()? {
-            (_, Pending::Shell(process)) => Some(process.started()),
+            (_, Pending::Shell(process)) => process.as_ref().map(Process::started),
             (_, Pending::Http(_)) => None,
         }
     }
@@ -87,10 +88,10 @@ impl Requests {
             Overlap::StopAfter(limit) if Instant::now() > self.spared_until => limit,
             Overlap::StopAfter(_) | Overlap::After(_) => Duration::MAX,
         };
-        for (operation, pending) in std::mem::take(&mut self.pending) {
-            match pending.advance(launcher, limit)? {
-                Progress::Waiting(pending) => self.pending.push((operation, pending)),
-                Progress::Ended(completion) => self.record(&mut lock(log), operation, completion),
+        for (operation, mut pending) in std::mem::take(&mut self.pending) {
+            match pending.completion(&launcher.patterns, limit)? {
+                None => self.pending.push((operation, pending)),
+                Some(completion) => self.record(&mut lock(log), operation, completion),
             }
         }
         if matches!(&self.request, Request::Shell(command) if launcher.take_conflict(command)) {
@@ -114,7 +115,7 @@ impl Requests {
                 let process = launcher
                     .spawn(command, Party::Check, move |_, line, _| lock(&log).write("request output", line))?;
                 started = process.started();
-                Pending::Shell(Box::new(process))
+                Pending::Shell(Some(process))
             }
         };
         let log = &mut *lock(log);
@@ -157,31 +158,15 @@ impl Requests {
     }
 }
 
-enum Progress {
-    Waiting(Pending),
-    Ended(Completion),
-}
-
 impl Pending {
-    /// Stops a shell command that has run for longer than `limit`.
-    fn advance(self, launcher: &Launcher, limit: Duration) -> Result<Progress> {
-        Ok(match self {
-            Self::Http(mut request) => {
-                request.result().map_or_else(|| Progress::Waiting(Self::Http(request)), Progress::Ended)
+    /// `None` while it is waiting. Stops a shell command that has run for longer than `limit`.
+    fn completion(&mut self, patterns: &Patterns, limit: Duration) -> Result<Option<Completion>> {
+        match self {
+            Self::Http(request) => Ok(request.result()),
+            Self::Shell(process) => {
+                let run = Process::end_if_over(process, patterns, limit)?;
+                Ok(run.map(|run| Completion { result: run.failure.map_or(Ok(Reply::Success), Err), at: run.end }))
             }
-            Self::Shell(mut process) => match process.exit()? {
-                None if process.started().elapsed() > limit => {
-                    let result = Err(format!("stopped after {}", text(process.started().elapsed())));
-                    Progress::Ended(Completion { result, at: Instant::now() })
-                }
-                None => Progress::Waiting(Self::Shell(process)),
-                Some(code) => {
-                    let at = Instant::now();
-                    let failure = process.end()?.failure(&launcher.patterns, code == 0);
-                    let result = failure.map_or(Ok(Reply::Success), |details| Err(format!("exit {code}{details}")));
-                    Progress::Ended(Completion { result, at })
-                }
-            },
-        })
+        }
     }
 }

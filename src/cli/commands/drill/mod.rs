@@ -4,7 +4,6 @@ mod etcd;
 mod etcd_progress;
 mod options;
 mod peer;
-mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -15,12 +14,11 @@ use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use self::etcd_progress::EtcdProgress;
-use self::report::Reporter;
 use crate::cleanup::cancel::CancelToken;
 use crate::cli::args::DrillArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{logging, out};
-use crate::drill::{Drill, is_after_stop};
+use crate::drill::{Drill, Reporter, is_after_stop};
 use crate::linux::process::privilege::sudo_user;
 use crate::record::{self, Event, Record, RunResult, Stamped};
 

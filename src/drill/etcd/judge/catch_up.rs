@@ -6,8 +6,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::counts::Census;
-use super::{Case, Changes, Recording, counts, rules};
+use super::{Case, Census, Changes, Recording, counts, rules};
 use crate::cluster::Watches;
 use crate::drill::etcd::plan::{Complication, Demand};
 use crate::record::outcome::Outcome;

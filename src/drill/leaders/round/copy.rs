@@ -35,7 +35,7 @@ pub(super) struct ServiceCopy {
     is_checking_readiness: bool,
     /// Dropped after the check, because it removes the check's containers too.
     pub(super) service: RunningService,
-    id: ServiceId,
+    pub(super) id: ServiceId,
     /// Dropped after the processes, which are in its observer's cgroup.
     launcher: Launcher,
     pub(super) log: Arc<Mutex<Log>>,
@@ -94,10 +94,6 @@ impl ServiceCopy {
         self.connected = None;
         self.check_readiness(false);
         self.service.start(&mut self.launcher, &self.log).map(drop)
-    }
-
-    pub(super) fn set_frozen(&self, is_frozen: bool) -> Result<()> {
-        self.id.cgroups().set_frozen(is_frozen)
     }
 
     /// If the command has exited, kills the processes that it has left, as systemd and container engines do, and

@@ -85,14 +85,14 @@ impl PairRound<'_> {
         let start = self.journal.now();
         self.journal.lock().fault.start = start;
         self.journal.lock().copies[copy].begin_freeze(start);
-        self.copies[copy].set_frozen(true)?;
+        self.copies[copy].id.cgroups().set_frozen(true)?;
         self.record_action(copy, Verb::Pause.name());
         self.phase(&format!("{} is frozen", self.name(copy)));
         Ok(())
     }
 
     fn thaw(&mut self, copy: usize) -> Result<()> {
-        self.copies[copy].set_frozen(false)?;
+        self.copies[copy].id.cgroups().set_frozen(false)?;
         self.record_action(copy, Verb::Resume.name());
         let end = self.journal.now();
         self.journal.lock().fault.end = end;

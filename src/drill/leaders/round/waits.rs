@@ -76,10 +76,8 @@ impl PairRound<'_> {
     pub(super) fn watch_for(&mut self, time: Duration) -> Result<()> {
         let start = self.journal.now();
         let is_checked = |copy: &CopyRecording| copy.is_absent() || copy.count_checks_since(start) >= MIN_CHECKS;
-        while self.journal.now() < start + time || !self.journal.lock().copies.iter().all(is_checked) {
-            self.poll()?;
-        }
-        Ok(())
+        let journal = self.journal;
+        self.poll_until(|| journal.now() >= start + time && journal.lock().copies.iter().all(is_checked))
     }
 
     /// Waits until a copy that can reach a quorum leads steadily. Returns false if that is overdue.

@@ -207,7 +207,7 @@ mod tests {
                 proto: Proto::Tcp,
                 connections: Connections::Open,
                 since: "2026-11-30T05:00:00.123456Z".into(),
-                lease: Some(Duration::from_hours(8784)),
+                lease: Some(Duration::from_hours(366 * 24)),
                 digest: u32::MAX,
                 tables: 4,
                 partition: None,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 
 pub(super) const MIN_DURATION: Duration = Duration::from_millis(1);
-pub(super) const MAX_DURATION: Duration = Duration::from_hours(8784);
+pub(super) const MAX_DURATION: Duration = Duration::from_hours(366 * 24);
 
 /// Parses a duration of at least 1ms, such as `500ms`, `1.5s` or `1m30s`.
 ///

@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Error, Result, bail};
 use nix::errno::Errno;
-use nix::sys::socket::sockopt::ReceiveTimestampns;
+use nix::sys::socket::sockopt::{RcvMark, ReceiveTimestampns};
 use nix::sys::socket::{ControlMessageOwned, LinkAddr, MsgFlags, SockaddrLike, bind, recvmsg, sendto, setsockopt};
 use nix::sys::time::TimeSpec;
 use socket2::{Domain, Socket, Type};
@@ -36,8 +36,6 @@ pub const MAX_FRAME: usize = 128 << 10;
 const SOCKET_BUFFER: usize = 8 << 20;
 const REMOVAL_POLL_INTERVAL: Duration = Duration::from_micros(100);
 const TUN_PATH: &str = "/dev/net/tun";
-/// Linux 5.19.
-const SO_RCVMARK: libc::c_int = 75;
 
 /// A TAP device with its packet socket.
 pub struct Tap {
@@ -87,9 +85,7 @@ impl Tap {
                     captured.age =
                         SystemTime::now().duration_since(UNIX_EPOCH + Duration::from(time)).unwrap_or_default();
                 }
-                ControlMessageOwned::Unknown(other) if other.cmsg_header.cmsg_type == libc::SO_MARK => {
-                    captured.mark = other.data_bytes.first_chunk().map_or(0, |mark| u32::from_ne_bytes(*mark));
-                }
+                ControlMessageOwned::SoMark(mark) => captured.mark = mark,
                 _ => {}
             }
         }
@@ -170,7 +166,7 @@ fn capture(device: u32) -> Result<Socket> {
     let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking(), None).map_err(|error| {
         missing(error, |reason| format!("cannot open a packet socket (needs CAP_NET_RAW): {reason}"))
     })?;
-    if enable(&socket, libc::SOL_SOCKET, SO_RCVMARK).is_err() {
+    if setsockopt(&socket, RcvMark, &true).is_err() {
         bail!(Missing::new("the kernel lacks SO_RCVMARK (Linux 5.19)"));
     }
     let configure = || {

@@ -56,6 +56,7 @@ fn values_of(constant: &str) -> Vec<u64> {
 
     let (_, rest) = source.split_once(&format!("const {name}: ")).unwrap_or_else(|| panic!("{constant} is missing"));
     let (_, value) = rest.split(';').next().unwrap().split_once(" = ").unwrap();
+    let value = value.replace("Duration::from_hours(", "3600 * Duration::from_secs(");
     let value = value.replace("Duration::from_secs(", "1000 * ").replace("Duration::from_millis(", "").replace(')', "");
     value.split("..=").map(|end| evaluate(&format!("{end} {operation}"))).collect()
 }

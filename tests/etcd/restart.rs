@@ -1,5 +1,7 @@
 //! Restarts in order on real etcd: what comes back, and what cannot. Needs root and etcd, and fails without.
 
+use std::fmt::Write;
+
 use testkit::cli::program;
 use testkit::labs::Lab;
 
@@ -134,7 +136,8 @@ fn a_deadlock_needs_a_port_that_shows_the_start() {
         let mut text = String::new();
         for name in ["etcd1", "etcd2", "etcd3"] {
             let has_quorum = lab.file(&format!("{name}-has-quorum"), "");
-            text += &format!(
+            let _ = write!(
+                text,
                 "[nodes.on-{name}]\nnode = \"{name}\"\ncheck.command = \"test -e {has_quorum}\"\n\
                  commands = {{ kill = \"rm {has_quorum}\", start = \"true\" }}\n"
             );

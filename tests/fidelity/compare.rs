@@ -61,7 +61,7 @@ fn pairs<'a>(real: &'a Seen, simulated: &'a Seen) -> [(&'static str, &'a Timed, 
 /// The first entries that differ; empty texts if none does.
 fn first_difference(real: &Timed, simulated: &Timed) -> (String, String) {
     for number in 0..real.len().max(simulated.len()) {
-        let text = |list: &Timed| list.get(number).map(|(_, text)| text.clone()).unwrap_or_default();
+        let text = |list: &Timed| list.get(number).map_or_default(|(_, text)| text.clone());
         let (real, simulated) = (text(real), text(simulated));
         if real != simulated {
             let prefix = |text: String| if text.is_empty() { text } else { format!("[{number}] {text}") };

@@ -49,7 +49,7 @@ impl Log {
         let mut packets = Vec::new();
         while let Some(packet) = reader.next_packet() {
             let packet = packet.unwrap();
-            packets.extend(payload(&packet.data).map(|payload| (packet.timestamp, payload)));
+            packets.extend(payload(packet.data()).map(|payload| (packet.timestamp(), payload)));
         }
         packets
     }

@@ -101,7 +101,7 @@ pub(crate) fn record(
         threads.into_iter().map(|(probe, thread)| (probe, thread.join().unwrap())).chain(scoped).collect()
     });
     let wire = taps.read([began, clock], timeout + SETTLE, later.map(|(after, _)| after));
-    let mut record = rig.bystanders.as_ref().map(|bystanders| bystanders.observe(rig)).unwrap_or_default();
+    let mut record = rig.bystanders.as_ref().map_or_default(|bystanders| bystanders.observe(rig));
     record.extend(rig.clients.iter().flat_map(Clients::observe_second));
     if let Some(holder) = holder {
         holder.assert_no_leak();

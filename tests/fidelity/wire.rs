@@ -177,7 +177,7 @@ impl Reader {
                 }
                 _ => {}
             },
-            None => {}
+            Some(TransportSlice::Igmp(_)) | None => {}
         }
     }
 

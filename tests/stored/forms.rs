@@ -32,7 +32,7 @@ fn parse(text: &str) -> Vec<Value> {
 fn check(release: &str, name: &str) {
     let today = parse(&run(release, name));
     let released = parse(&fs::read_to_string(format!("{}/{name}.expected.jsonl", directory(release))).unwrap());
-    assert!(!released.is_empty());
+    assert_ne!(released.len(), 0);
     assert_eq!(released.len(), today.len(), "{}", Value::from(today));
 
     let lines = released.iter().zip(&today).zip(1..);

@@ -79,7 +79,7 @@ fn a_table_with_our_name_but_not_our_mark_is_neither_touched_nor_taken_for_a_fau
         segment.playdead(at, &format!("heal --no-require-hits {name}"));
         assert_eq!(segment.listed(at), before);
     }
-    assert!(segment.status(at).is_empty());
+    assert_eq!(segment.status(at).first(), None);
     assert!(segment.playdead(at, "heal --no-require-hits").contains("nothing to heal"));
     assert_eq!(segment.listed(at), before);
 }

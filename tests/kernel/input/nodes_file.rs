@@ -52,15 +52,15 @@ fn a_file_that_is_found_names_nodes_and_not_where_to_act() {
     // The name is that of a node, and the fault is made here and healed here.
     project.said("dead-host far --name x");
     segment.assert_connect_is_silent(At::Client, targets()[0]);
-    assert!(segment.listed(At::Peer).is_empty());
+    assert_eq!(segment.listed(At::Peer), "");
     assert!(project.said("status").contains("far"));
     project.said("heal --no-require-hits");
     segment.connect(targets()[0]);
-    assert!(segment.listed(At::Client).is_empty());
+    assert_eq!(segment.listed(At::Client), "");
     // A place that is named is found by it.
     project.said("dead-host near --node far --name x");
     segment.assert_connect_is_silent(At::Peer, targets()[0]);
-    assert!(segment.listed(At::Client).is_empty());
+    assert_eq!(segment.listed(At::Client), "");
     project.said("heal --no-require-hits --node far");
     // A partition is between its nodes; `heal` acts here, and names the rest.
     project.said("partition near far --name split");

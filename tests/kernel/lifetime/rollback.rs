@@ -100,7 +100,7 @@ fn a_fault_that_lost_its_rules_shows_as_incomplete_and_can_be_healed() {
     let shown = segment.playdead(At::Client, "status");
     assert!(shown.contains("INCOMPLETE: rules were removed by another process"), "{shown}");
     segment.playdead(At::Client, "heal --no-require-hits emptied");
-    assert!(segment.status(At::Client).is_empty());
+    assert_eq!(segment.status(At::Client).first(), None);
 }
 
 /// A host has more processes than a process may have files open.

@@ -74,7 +74,7 @@ fn a_name_is_unique_in_its_namespace_only_and_a_partition_is_found_from_everywhe
     };
     let name = session.done(&inject(&client))["name"].clone();
     assert_eq!(session.done(&inject(&peer))["name"], name);
-    assert!(!segment.listed(At::Client).is_empty());
+    assert_ne!(segment.listed(At::Client).len(), 0);
     session.done(&json!({ "do": "heal", "require-hits": false, "names": [name], "netns": peer }));
     assert_eq!(session.ask(&json!({ "do": "counters", "name": name, "netns": peer }).to_string())["code"], 1);
     session.done(&json!({ "do": "counters", "name": name }));

@@ -66,8 +66,7 @@ impl Tally {
                 (answered.is_some() && !answer_may(|state| state == Healthy), "answered"),
             ];
             for (_, what) in wrong.iter().filter(|(wrong, _)| *wrong) {
-                let heard =
-                    heard.map(|answer| format!(" (answered after {:?})", answer.0 - sent.0)).unwrap_or_default();
+                let heard = heard.map_or_default(|answer| format!(" (answered after {:?})", answer.0 - sent.0));
                 self.blame(&format!("datagram {number} was {what}{heard}"), *sent, timeline);
             }
         }

@@ -10,7 +10,8 @@ pub fn program() -> &'static str {
     static PATH: LazyLock<String> = LazyLock::new(|| {
         env::var("PLAYDEAD_TEST_BINARY").unwrap_or_else(|_| {
             let test = env::current_exe().unwrap();
-            test.parent().unwrap().with_file_name("playdead").display().to_string()
+            let built = test.ancestors().map(|directory| directory.join("playdead")).find(|path| path.is_file());
+            built.expect("playdead is not built; set PLAYDEAD_TEST_BINARY").display().to_string()
         })
     });
     &PATH

@@ -314,7 +314,8 @@ impl Connection {
             } else {
                 continued.and(earlier)
             };
-            self.waits.push(Wait { from: continued.map_or(at, |wait| wait.from), until: at, unacknowledged });
+            let from = continued.map_or(self.time_of_write(at, &now), |wait| wait.from);
+            self.waits.push(Wait { from, until: at, unacknowledged });
         }
         self.receipts.extend(has_received.then_some(at));
         if has_written || has_received {
@@ -326,6 +327,14 @@ impl Connection {
         }
         self.last = seen;
         self.last_seen = at;
+    }
+
+    /// drill finds a process late if it has moved to another cgroup, so the first sample can show an old write.
+    fn time_of_write(&self, at: Duration, now: &Socket) -> Duration {
+        match now.ms_since_sent {
+            Some(ms) if at == self.first_seen => at.saturating_sub(Duration::from_millis(ms.into())),
+            _ => at,
+        }
     }
 
     fn update_timer(&mut self, at: Duration, now: &Socket) {

@@ -31,6 +31,8 @@ pub(super) const HTTP2_EVENT: Tcp = Tcp::Exchange(30, 2);
 pub(super) enum Tcp {
     /// The connection does not exist before this, and has no reply to its SYN until the next step.
     Connect,
+    /// No sample has the connection before this.
+    Found,
     /// The client writes, and the peer does not acknowledge it.
     Write,
     /// The client writes, and the peer acknowledges it.
@@ -301,11 +303,15 @@ fn state(port: u16, server: &str, steps: &[(u64, Tcp)], now: u64) -> Option<Peer
     if matches!(steps.first(), Some((at, Tcp::Connect)) if *at > now) {
         return None;
     }
-    for (_, step) in steps.iter().filter(|(at, _)| *at <= now) {
+    if steps.iter().any(|(at, step)| matches!(step, Tcp::Found) && *at > now) {
+        return None;
+    }
+    for (at, step) in steps.iter().filter(|(at, _)| *at <= now) {
+        let written = tcp.written;
         tcp.state = if matches!(step, Tcp::Connect) { TcpState::SynSent } else { TcpState::Established };
         match *step {
             Tcp::Connect if steps.len() == 1 => tcp.timer = Some((TcpTimer::Retransmission, ms(END - now))),
-            Tcp::Connect => {}
+            Tcp::Connect | Tcp::Found => {}
             Tcp::Write => write(&mut tcp, 1),
             Tcp::Request => {
                 write(&mut tcp, 1);
@@ -328,6 +334,9 @@ fn state(port: u16, server: &str, steps: &[(u64, Tcp)], now: u64) -> Option<Peer
             Tcp::BareAck => tcp.bare_acks += 1,
             Tcp::Keepalive(at) => tcp.timer = Some((TcpTimer::Keepalive, ms(at.saturating_sub(now)))),
             Tcp::Close => return None,
+        }
+        if tcp.written > written {
+            tcp.ms_since_sent = (now - at).try_into().ok();
         }
     }
     Some(PeerConnection { process: Some((ProcessId(7), "app".into())), tcp })

@@ -40,6 +40,13 @@ fn a_connection_that_stays_stuck_fails_the_round_under_every_limit() {
 }
 
 #[test]
+fn a_write_from_the_start_needs_no_reply_even_if_drill_finds_its_connection_late() {
+    let found_late = |written| used_pool(Forgotten, &[(written, Request), (1500, Tcp::Found)]).judge();
+    assert_eq!(found_late(200).result, Passed);
+    assert_eq!(found_late(1400).result, Failed);
+}
+
+#[test]
 fn a_reason_names_a_connection_and_a_time_above_the_limit() {
     let stuck = |from| [(100, Request), (110, Reply), (from, Write)];
     let report = pool(Forgotten, &stuck(2100)).connection(&stuck(2200)).with_loosest_limits().judge();

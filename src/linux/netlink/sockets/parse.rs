@@ -64,8 +64,9 @@ pub(super) fn socket(message: &[u8]) -> Option<Socket> {
     let unsent = header.send_queue.saturating_sub(is_connecting.into());
 
     let ms_since_received = number(MS_SINCE_DATA_RECEIVED);
-    let ms_since_data = number(MS_SINCE_DATA_SENT).min(ms_since_received);
-    let ms_since_sent = number(MS_SINCE_DATA_SENT).min(number(MS_SINCE_ACK_RECEIVED));
+    let ms_since_sent = number(MS_SINCE_DATA_SENT);
+    let ms_since_data = ms_since_sent.min(ms_since_received);
+    let ms_since_sent_or_acked = ms_since_sent.min(number(MS_SINCE_ACK_RECEIVED));
     // As in the kernel's `tcp_send_delayed_ack`.
     let ack_delay = Duration::from_micros(number(ACK_TIMEOUT_MICROS).min(number(ROUND_TRIP_MICROS)).into());
     Some(Socket {
@@ -89,10 +90,12 @@ pub(super) fn socket(message: &[u8]) -> Option<Socket> {
         acknowledged: bytes_acknowledged(info).unwrap_or(0),
         received: bytes_received(info).unwrap_or(0).saturating_sub(has_fin.into()),
         ms_since_received,
+        ms_since_sent: (number(DATA_SEGMENTS_SENT) > 0).then_some(ms_since_sent),
         ms_from_data_to_ack: ms_since_data.saturating_sub(number(MS_SINCE_ACK_RECEIVED)),
         ack_delay: ack_delay.max(MIN_ACK_DELAY),
         bare_acks: number(SEGMENTS_SENT).wrapping_sub(number(DATA_SEGMENTS_SENT)),
-        has_sent_last: (ms_since_sent != ms_since_received).then_some(ms_since_sent < ms_since_received),
+        has_sent_last: (ms_since_sent_or_acked != ms_since_received)
+            .then_some(ms_since_sent_or_acked < ms_since_received),
         segments_sent: number(DATA_SEGMENTS_SENT),
         segments_received: number(DATA_SEGMENTS_RECEIVED),
         segment_size: number(SEGMENT_SIZE),

@@ -57,6 +57,9 @@ pub struct Socket {
     pub received: u64,
     /// The time since data last arrived, or else since the socket was created.
     pub ms_since_received: u32,
+    /// The time since this end last sent data, if it has. Retransmitted data counts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ms_since_sent: Option<u32>,
     /// The time from the last data in either direction to the last ACK that arrived. Retransmitted data counts.
     pub ms_from_data_to_ack: u32,
     /// How long this end may delay an ACK. With a high latency, that is up to a round trip. Not serialized, so it is zero
@@ -132,6 +135,7 @@ impl Socket {
             acknowledged: 0,
             received: 0,
             ms_since_received: 0,
+            ms_since_sent: None,
             ms_from_data_to_ack: 0,
             ack_delay: MIN_ACK_DELAY,
             bare_acks: 0,

@@ -9,6 +9,7 @@ import base64
 import json
 import os
 import re
+import socket
 import ssl
 import sys
 import threading
@@ -42,6 +43,9 @@ DEFECTS = (
     "leads-after-outage",
     "postpones-renewal",
     "trusts-stale-read",
+    "waits-without-timeout",
+    "trusts-old-lock",
+    "trusts-predecessor",
 )
 TIMEOUT = 1.0
 RETRY_PAUSE = 0.1
@@ -145,12 +149,13 @@ class Agent:
     def __init__(self, defect: str | None, ttl: int) -> None:
         self.defect = defect
         self.ttl = ttl
-        self.name = uuid.uuid4().hex
+        self.name = socket.gethostname() if defect == "trusts-old-lock" else uuid.uuid4().hex
         self.config: dict[str, str] = {}
         # The revision of `config`. None means that the agent must read all keys.
         self.revision: int | None = None
         self.has_lock = False
         self.has_campaigned = False
+        self.predecessor: str | None = None
         self.renewed = time.monotonic()
         self.postponed_until = 0.0
 
@@ -214,6 +219,7 @@ class Agent:
             try:
                 if lease is None or not self.renew(etcd, lease):
                     self.has_lock = False
+                    self.predecessor = None
                     lease = etcd.call("lease/grant", {"TTL": self.ttl})["ID"]
                 if self.defect == "leads-after-outage" and asked > self.renewed + 2 * self.ttl:
                     self.has_lock = True
@@ -252,7 +258,33 @@ class Agent:
         key = encode("lock")
         put = {"request_put": {"key": key, "value": encode(self.name), "lease": lease}}
         etcd.call("kv/txn", {"compare": [{"key": key, "target": "CREATE", "create_revision": 0}], "success": [put]})
-        return any(pair.get("lease") == lease for pair in etcd.call("kv/range", {"key": key}).get("kvs", []))
+        reply = etcd.call("kv/range", {"key": key})
+        pairs = reply.get("kvs", [])
+        has_won = any(pair.get("lease") == lease for pair in pairs)
+
+        if self.defect == "trusts-old-lock":
+            return self.name in map(value_of, pairs)
+        if self.defect == "trusts-predecessor":
+            return self.has_predecessor_gone(etcd, lease) or has_won
+        if self.defect == "waits-without-timeout" and pairs and not has_won:
+            self.wait_for_release(int(reply["header"]["revision"]))
+        return has_won
+
+    def has_predecessor_gone(self, etcd: Etcd, lease: str) -> bool:
+        """Joins a queue of candidates. The one before this agent may have been a standby."""
+        key = encode(f"queue/{lease}")
+        etcd.call("kv/put", {"key": key, "lease": lease})
+        request = {"key": encode("queue/"), "range_end": encode("queue0"), "sort_target": "CREATE"}
+        queue = [pair["key"] for pair in etcd.call("kv/range", request).get("kvs", [])]
+        if self.predecessor is None and key in queue[1:]:
+            self.predecessor = queue[queue.index(key) - 1]
+        return self.predecessor is not None and self.predecessor not in queue
+
+    def wait_for_release(self, after: int) -> None:
+        watch = {"create_request": {"key": encode("lock"), "start_revision": after + 1}}
+        for reply in Etcd("no-timeout").stream("watch", watch):
+            if reply.get("events") or reply.get("canceled"):
+                return
 
 
 def serve(agent: Agent) -> None:

@@ -43,10 +43,15 @@ impl ServiceId {
 
     /// Like [`stop`](Self::stop), but no process gets to run again, as after a power cut.
     pub(crate) fn kill(&self) -> Result<()> {
+        self.kill_processes()?;
+        self.containers.as_ref().map_or(Ok(()), ContainerGroup::remove_service)
+    }
+
+    /// Like [`kill`](Self::kill), but a container that was started without `--rm` stays, with its files.
+    pub(crate) fn kill_processes(&self) -> Result<()> {
         let cgroups = self.cgroups();
         cgroups.signal(ServiceCgroups::workload, Signal::SIGKILL)?;
-        cgroups.kill_all()?;
-        self.containers.as_ref().map_or(Ok(()), ContainerGroup::remove_service)
+        cgroups.kill_all()
     }
 
     /// Stops the service, and removes what was created for its containers.

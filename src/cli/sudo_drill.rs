@@ -1,4 +1,4 @@
-//! `drill --etcd` without a sudo prefix: repeats the command line through `sudo playdead sudo-drill`, so that the
+//! `drill --etcd` or `--server` without a sudo prefix: repeats the command line through `sudo playdead sudo-drill`, so that the
 //! commands can keep the caller's environment.
 //!
 //! A drill runs programs as root, such as `--etcd-binary`, so the sudoers rule for `playdead session` must not cover it.
@@ -54,11 +54,11 @@ struct Request {
     environment: Vec<(OsString, OsString)>,
 }
 
-/// Returns the exit code of root's drill. `purpose` completes "--etcd needs root for".
-pub(super) fn run_as_root(purpose: &str) -> Result<ExitCode> {
+/// Returns the exit code of root's drill. `option` needs root for `purpose`.
+pub(super) fn run_as_root(option: &str, purpose: &str) -> Result<ExitCode> {
     let command = sudo::subcommand(SUBCOMMAND).map_err(|denial| {
         Missing::new(format!(
-            "--etcd needs full sudo access for {purpose}, not only the rule for `playdead session`, and {denial}; \
+            "{option} needs full sudo access for {purpose}, not only the rule for `playdead session`, and {denial}; \
              run: {}",
             sudo::own_command()
         ))

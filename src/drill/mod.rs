@@ -1,6 +1,7 @@
 //! A drill runs the user's service through failures, and judges how it copes.
 //!
-//! `peer`, `etcd` and `leaders` are the three drills, each with its options, rounds, judge and report. They rest on
+//! `peer`, `etcd` and `leaders` are the three drills, each with its options, rounds, judge and report. `--server`
+//! uses the first or the last. They rest on
 //! `stage`, which schedules rounds and has the steps that they share, `service`, which runs the user's commands, `lab`,
 //! which has the cluster, `evidence`, which measures what a client has done, and the `options` that they all have.
 
@@ -20,15 +21,14 @@ use anyhow::Result;
 
 use self::etcd::title;
 pub(crate) use self::etcd::{EtcdDrill, EtcdOptions, Plan, Victims, is_after_stop};
-pub(crate) use self::lab::{Etcd, Forward, LabConditions, RequestNamespace, check_space_for_labs};
-use self::leaders::LeadersReport;
-pub(crate) use self::leaders::{LeadersDrill, PairOptions, PairPlan};
+pub(crate) use self::lab::{Etcd, Forward, LabConditions, RequestNamespace, check_space_for_labs, service_node};
+pub(crate) use self::leaders::{Coordinator, Labs, LeadersDrill, PairOptions, PairPlan};
 pub(crate) use self::options::{DrillKind, Gate, Judge, Limits, Options, Pattern, Patterns, Request, Service};
-pub(crate) use self::peer::{PeerDrill, PeerOptions};
+pub(crate) use self::peer::{PeerDrill, PeerOptions, ServerDrill};
 use self::peer::{PeerReport, Round};
 use self::report::Report;
 pub(crate) use self::report::Reporter;
-pub(crate) use self::service::{ContainerCommand, EngineName, Launch, Placement, Setup};
+pub(crate) use self::service::{ContainerCommand, EngineName, Launch, Placement, ServerOptions, Setup};
 use self::stage::Stage;
 use crate::cleanup::cancel::CancelToken;
 use crate::record::Record;
@@ -40,6 +40,7 @@ pub(crate) const DRILL_NAME: &str = "drill";
 /// A drill that is ready to run.
 pub(crate) enum Drill {
     Peer(PeerDrill),
+    Server(ServerDrill),
     Etcd(EtcdDrill),
     Leaders(LeadersDrill),
 }
@@ -48,7 +49,18 @@ impl Drill {
     fn options(&self) -> &Options {
         match self {
             Self::Peer(drill) => &drill.setup.options,
-            Self::Etcd(drill) | Self::Leaders(LeadersDrill { with_one_copy: drill, .. }) => &drill.options,
+            Self::Server(drill) => &drill.options,
+            Self::Etcd(drill) => &drill.options,
+            Self::Leaders(drill) => &drill.options,
+        }
+    }
+
+    /// The rounds of `--etcd` with one copy.
+    pub(crate) fn etcd(&self) -> Option<&EtcdDrill> {
+        match self {
+            Self::Peer(_) | Self::Server(_) => None,
+            Self::Etcd(drill) => Some(drill),
+            Self::Leaders(drill) => drill.with_one_copy(),
         }
     }
 
@@ -56,35 +68,44 @@ impl Drill {
     fn round_names(&self) -> Vec<&'static str> {
         match self {
             Self::Peer(drill) => drill.rounds().iter().map(Round::name).collect(),
+            Self::Server(drill) => drill.rounds().iter().map(Round::name).collect(),
             Self::Etcd(drill) => drill.etcd.round_names(),
-            Self::Leaders(drill) => [drill.with_one_copy.etcd.round_names(), drill.pair.round_names()].concat(),
+            Self::Leaders(drill) => drill.round_names(),
+        }
+    }
+
+    /// The title of each round's step.
+    pub(crate) fn titles(&self) -> Vec<String> {
+        match self {
+            Self::Peer(drill) => drill.rounds().iter().map(Round::describe).collect(),
+            Self::Server(drill) => drill.rounds().iter().map(Round::describe).collect(),
+            Self::Etcd(_) | Self::Leaders(_) => self.round_names().into_iter().map(title).collect(),
         }
     }
 
     fn report(&self) -> Report {
         match self {
-            Self::Peer(drill) => Report::Peer(PeerReport { has_gap_limit: drill.setup.options.limits.gap.is_some() }),
-            Self::Etcd(drill) => Report::Etcd(drill.report()),
-            Self::Leaders(drill) => Report::Leaders(LeadersReport {
-                with_one_copy: drill.with_one_copy.report(),
-                rounds: drill.pair.plans.len(),
+            Self::Peer(_) | Self::Server(_) => Report::Peer(PeerReport {
+                has_gap_limit: self.options().limits.gap.is_some(),
+                has_only_server: matches!(self, Self::Server(_)),
             }),
+            Self::Etcd(drill) => Report::Etcd(drill.report()),
+            Self::Leaders(drill) => Report::Leaders(drill.report()),
         }
     }
 
     /// Runs the rounds, then ends what their commands have left running. Returns an error only if it cannot start.
     pub(crate) fn run(mut self, record: &Record, cancel: &CancelToken) -> Result<Ended> {
         let guard = &begin(record, self.header())?;
-        let (setups, own_notes) = match &self {
-            Self::Peer(drill) => (vec![&drill.setup], Vec::new()),
-            Self::Etcd(drill) | Self::Leaders(LeadersDrill { with_one_copy: drill, .. }) => {
-                (drill.jobs.iter().map(|job| &job.setup).collect(), drill.notes())
-            }
+        // The other setups are created with their labs, when their rounds begin.
+        let setups = match &self {
+            Self::Peer(drill) => vec![&drill.setup],
+            _ => self.etcd().map_or_default(|drill| drill.jobs.iter().map(|job| &job.setup).collect()),
         };
         for setup in setups {
             setup.work.create(guard, &setup.privilege)?;
         }
-        for text in self.notes(own_notes) {
+        for text in self.notes() {
             record.note(text);
         }
         record.zero();
@@ -92,13 +113,15 @@ impl Drill {
         let stage = Stage::new(record, cancel, guard);
         match &mut self {
             Self::Peer(drill) => drill.run(&stage),
+            Self::Server(drill) => drill.run(&stage),
             Self::Etcd(drill) => drill.run(&stage),
             Self::Leaders(drill) => drill.run(&stage),
         }
         Ok(stage.finish())
     }
 
-    fn notes(&self, mut notes: Vec<String>) -> Vec<String> {
+    fn notes(&self) -> Vec<String> {
+        let mut notes = self.etcd().map_or_default(EtcdDrill::notes);
         if self.options().command.is_none() {
             let text = "drill does not restart the service, so damage from one round can carry over to the next";
             notes.insert(0, text.into());
@@ -115,17 +138,14 @@ impl Drill {
         let options = self.options();
         let running = || options.service.as_ref().map(|service| format!("the service behind `{}`", service.request));
         let client = options.command.as_ref().map(|command| format!("`{command}`")).or_else(running);
-        let (peers, titles): (_, Vec<_>) = match self {
-            Self::Peer(drill) => (options.peers(), drill.rounds().iter().map(Round::describe).collect()),
-            Self::Etcd(_) | Self::Leaders(_) => ("etcd".into(), self.round_names().into_iter().map(title).collect()),
-        };
+        let peers = if self.etcd().is_some() { "etcd".into() } else { options.peers() };
         Header {
             name: DRILL_NAME.into(),
             about: format!("How {} copes with failures of {peers}.", client.unwrap_or_default()),
             seed: 0,
             replay: None,
             nodes: Vec::new(),
-            plan: (1..).zip(titles).map(|(number, title)| [format!("{number}"), title]).collect(),
+            plan: (1..).zip(self.titles()).map(|(number, title)| [format!("{number}"), title]).collect(),
         }
     }
 }

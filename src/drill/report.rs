@@ -65,7 +65,8 @@ impl Reporter {
             "record": self.out.as_ref().map(|directory| json!({ "directory": directory, "format": FORMAT })),
             "rounds": rounds(events),
         });
-        if let Report::Etcd(report) | Report::Leaders(LeadersReport { with_one_copy: report, .. }) = &self.report {
+        if let Report::Etcd(report) | Report::Leaders(LeadersReport { with_one_copy: Some(report), .. }) = &self.report
+        {
             document["etcd"] = json!(report.cluster);
         }
         document

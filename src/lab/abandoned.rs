@@ -3,6 +3,7 @@
 //! A drill locks a file in its lab's directory before it creates the lab. The kernel releases the lock when the drill
 //! dies, whatever its PID namespace. A lab without that file is never removed, because nothing shows whether it is in use.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -87,18 +88,18 @@ fn processes(node: &Node) -> Vec<Process> {
 
 /// Leaves the service's empty cgroup to the sweep that precedes every new scope.
 fn remove(lab: &str, nodes: &[Node], find_work: FindWork) -> Result<()> {
-    let work = work_directory(lab, nodes, find_work);
+    let directories = work_directories(lab, nodes, find_work);
     down(lab, true)?;
-    if let Some(work) = work
-        && work.exists()
-    {
-        fs::remove_dir_all(&work).with_context(|| format!("cannot remove {}", work.display()))?;
+    for work in directories.iter().filter(|work| work.exists()) {
+        fs::remove_dir_all(work).with_context(|| format!("cannot remove {}", work.display()))?;
     }
     Ok(())
 }
 
-fn work_directory(lab: &str, nodes: &[Node], find_work: FindWork) -> Option<PathBuf> {
-    let drill = ProcessId(fs::read_to_string(lock_path(lab)).ok()?.trim().parse().ok()?);
-    let hosts = nodes.iter().filter(|node| node.role.is_for_clients());
-    hosts.flat_map(processes).find_map(|process| find_work(drill, process.pid))
+/// Those of the service, and of the server of `drill --server`.
+fn work_directories(lab: &str, nodes: &[Node], find_work: FindWork) -> BTreeSet<PathBuf> {
+    let owner = fs::read_to_string(lock_path(lab)).unwrap_or_default();
+    let Ok(drill) = owner.trim().parse().map(ProcessId) else { return BTreeSet::new() };
+    let hosts = nodes.iter().filter(|node| !node.role.is_etcd());
+    hosts.flat_map(processes).filter_map(|process| find_work(drill, process.pid)).collect()
 }

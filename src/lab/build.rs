@@ -44,7 +44,9 @@ const PLAIN_SWITCH: [(&str, &str); 3] = [
 /// Fails if all or part of the lab exists, or if another program uses one of its names.
 pub(super) fn claim(layout: &Layout) -> Result<()> {
     for role in Role::every() {
-        refuse_what_is_there(layout, role)?;
+        if !role.is_only_for_drills() || layout.roles().contains(&role) {
+            refuse_what_is_there(layout, role)?;
+        }
     }
     let etc = nodes::etc(&layout.name, Role::Switch);
     let hint = if remedy::can_sudo_help() { " (use sudo)" } else { "" };
@@ -123,7 +125,7 @@ fn make_node(layout: &Layout, role: Role) -> Result<()> {
                 }
             }
         }
-        Role::Agent | Role::Etcd(_) | Role::Copy(_) => {}
+        Role::Agent | Role::Etcd(_) | Role::Server | Role::Copy(_) => {}
     }
     RouteSocket::open(&ns)?.set_up("lo")
 }

@@ -8,7 +8,8 @@
 //! | `agent` | `10.77.0.10`, `fd77::10` | `10.78.0.10`, `fd78::10` |
 //! | `router` | | `10.77.0.1`, `fd77::1` and `10.78.0.1`, `fd78::1` |
 //! | `switch` | none | none |
-//! | `copy1`, `copy2`, only for `drill --leads` | `10.77.0.21`, `fd77::21`, ... | the same |
+//! | `server`, only for `drill --server` | `10.77.0.20`, `fd77::20` | the same |
+//! | `copy1` to `copy3`, only for `drill --leads` | `10.77.0.21`, `fd77::21`, ... | the same |
 
 use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -24,8 +25,8 @@ pub const DEFAULT_NAME: &str = "lab";
 pub const PRIVATE_PREFIX: &str = "private-drill-";
 /// Maximum number of etcd members. More than seven are not useful with etcd.
 pub const MOST_MEMBERS: u8 = 9;
-/// The number of hosts that `drill --leads` adds to its lab.
-const COPIES: u8 = 2;
+/// Maximum number of hosts that `drill --leads` adds to its lab.
+const MOST_COPIES: u8 = 3;
 const LONGEST_NAME: usize = 32;
 
 /// The role of a node. Its text form is the node's name.
@@ -41,6 +42,8 @@ pub enum Role {
     /// A member of the etcd cluster, counted from 1.
     #[display("etcd{_0}")]
     Etcd(u8),
+    /// The host of the user's own server in a drill.
+    Server,
     /// The host of one copy of a drill's service, counted from 1.
     #[display("copy{_0}")]
     Copy(u8),
@@ -64,7 +67,8 @@ impl Role {
     /// Every role that any lab could have.
     pub fn every() -> impl Iterator<Item = Self> {
         let members = (1..=MOST_MEMBERS).map(Self::Etcd);
-        [Self::Switch, Self::Router, Self::Agent].into_iter().chain(members).chain((1..=COPIES).map(Self::Copy))
+        let copies = (1..=MOST_COPIES).map(Self::Copy);
+        [Self::Switch, Self::Router, Self::Agent, Self::Server].into_iter().chain(members).chain(copies)
     }
 
     /// Whether etcd runs on it.
@@ -72,9 +76,9 @@ impl Role {
         matches!(self, Self::Etcd(_))
     }
 
-    /// Whether a drill's service can run on it.
-    pub(crate) fn is_for_clients(self) -> bool {
-        matches!(self, Self::Agent | Self::Copy(_))
+    /// Whether only the private lab of a drill can have it. Elsewhere its name is free for the user.
+    pub(super) fn is_only_for_drills(self) -> bool {
+        matches!(self, Self::Server | Self::Copy(_))
     }
 
     /// The addresses on one segment, IPv4 first.
@@ -84,6 +88,7 @@ impl Role {
             Self::Router => 1,
             Self::Agent => 10,
             Self::Etcd(number) => 10 + number,
+            Self::Server => 20,
             Self::Copy(number) => 20 + number,
         };
         let (net4, net6) = match segment {
@@ -103,12 +108,12 @@ impl Role {
 pub struct Layout {
     /// Its name.
     pub name: String,
-    /// How many etcd members it has, 1 to [`MOST_MEMBERS`].
+    /// How many etcd members it has, up to [`MOST_MEMBERS`]. A lab without any has a [`Role::Server`].
     pub members: u8,
     /// Whether the agent is on a segment of its own, behind a router.
     pub routed: bool,
-    /// Whether it has a host for each copy of a drill's service.
-    pub(crate) has_copies: bool,
+    /// The number of hosts for the copies of a drill's service.
+    pub(crate) copies: u8,
 }
 
 impl Layout {
@@ -119,7 +124,7 @@ impl Layout {
     pub fn new(name: &str, members: u8, routed: bool) -> Result<Self> {
         check_name(name)?;
         ensure!((1..=MOST_MEMBERS).contains(&members), "a lab needs 1 to {MOST_MEMBERS} etcd members, got {members}");
-        Ok(Self { name: name.to_owned(), members, routed, has_copies: false })
+        Ok(Self { name: name.to_owned(), members, routed, copies: 0 })
     }
 
     /// Its nodes; the switch is the first, since the others are plugged into it.
@@ -127,7 +132,8 @@ impl Layout {
         let exists = |role: &Role| match role {
             Role::Router => self.routed,
             Role::Etcd(number) => *number <= self.members,
-            Role::Copy(_) => self.has_copies,
+            Role::Server => self.members == 0,
+            Role::Copy(number) => *number <= self.copies,
             Role::Switch | Role::Agent => true,
         };
         Role::every().filter(exists).collect()
@@ -144,7 +150,7 @@ impl Layout {
             Role::Switch => &[],
             Role::Router => &[Segment::Switch, Segment::Agent],
             Role::Agent if self.routed => &[Segment::Agent],
-            Role::Agent | Role::Etcd(_) | Role::Copy(_) => &[Segment::Switch],
+            Role::Agent | Role::Etcd(_) | Role::Server | Role::Copy(_) => &[Segment::Switch],
         }
     }
 
@@ -170,7 +176,10 @@ impl Layout {
         let mut names = Vec::new();
         for role in self.roles() {
             for address in self.addresses(role) {
-                names.push((address, role.to_string()));
+                // Many servers listen only on IPv4, and some clients try only one address of a name.
+                if role != Role::Server || address.is_ipv4() {
+                    names.push((address, role.to_string()));
+                }
             }
         }
         names

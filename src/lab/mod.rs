@@ -35,4 +35,4 @@ pub(crate) use proxy::unset_proxies_in;
 pub(crate) use space::check_disk_space;
 pub use status::{EtcdStatus, NodeStatus, status};
 pub use up::{Made, Options, up};
-pub(crate) use up::{find_etcd, up_with_flags};
+pub(crate) use up::{create_hosts, find_etcd, up_with_flags};

@@ -88,7 +88,7 @@ pub fn labs() -> Vec<String> {
 pub fn nodes(lab: &str) -> Vec<Node> {
     let roles: Vec<_> = Role::every().filter(|role| is_ours(lab, *role)).collect();
     let routed = roles.contains(&Role::Router);
-    let layout = Layout { name: lab.to_owned(), members: MOST_MEMBERS, routed, has_copies: true };
+    let layout = Layout { name: lab.to_owned(), members: MOST_MEMBERS, routed, copies: 0 };
     roles.into_iter().map(|role| Node::of(&layout, role)).collect()
 }
 
@@ -130,6 +130,7 @@ pub fn find(lab: Option<&str>, node: &str) -> Result<Option<Node>> {
     let all = labs();
     let lab = match lab {
         Some(lab) => Some(lab),
+        None if role.is_only_for_drills() => None,
         None => unnamed(&all).map_err(|error| error.context(format!("node {name} is ambiguous")))?,
     };
     Ok(lab.and_then(|lab| nodes(lab).into_iter().find(|node| node.role == role)))

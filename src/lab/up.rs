@@ -56,11 +56,23 @@ type MemberFlags<'a> = &'a dyn Fn(&Node) -> Vec<String>;
 /// Like [`up`], with flags that differ between the members.
 pub(crate) fn up_with_flags(options: &Options, member_flags: MemberFlags, cancelled: &AtomicBool) -> Result<Made> {
     let binary = find_etcd(options.etcd.as_deref(), &options.etcd_flags)?;
-    let has_net_admin = Rights::read()?.has(Capability::NetAdmin);
-    ensure!(has_net_admin, "a lab needs CAP_NET_ADMIN to create its links; {}", remedy::text(Capability::NetAdmin));
+    require_net_admin()?;
     check_disk_space(options.layout.roles().iter().filter(|role| role.is_etcd()).count())?;
     build::claim(&options.layout)?;
     make(options, member_flags, binary, cancelled).map_err(|error| undo(&options.layout, &error, false))
+}
+
+/// Creates only the hosts of a lab. Nothing is rolled back.
+pub(crate) fn create_hosts(layout: &Layout) -> Result<()> {
+    require_net_admin()?;
+    build::claim(layout)?;
+    build::build(layout, &AtomicBool::new(false))
+}
+
+fn require_net_admin() -> Result<()> {
+    let has_net_admin = Rights::read()?.has(Capability::NetAdmin);
+    ensure!(has_net_admin, "a lab needs CAP_NET_ADMIN to create its links; {}", remedy::text(Capability::NetAdmin));
+    Ok(())
 }
 
 /// Fails if etcd is missing, or does not know one of the flags.

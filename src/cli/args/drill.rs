@@ -11,10 +11,13 @@ use clap::{Arg, Args, ValueEnum};
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::drill_lab::{DrillLabArgs, ETCD};
 use super::drill_leads::{DrillLeadsArgs, check_command};
+use super::drill_server::{DrillServerArgs, SERVER};
 use super::list::{List, ListParser, Trimmed, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use super::strict;
-use crate::drill::{DrillKind, EngineName, Judge, LabConditions, PairOptions, PairPlan, Pattern, Plan, Request};
+use crate::drill::{
+    Coordinator, DrillKind, EngineName, Judge, LabConditions, PairOptions, PairPlan, Pattern, Plan, Request,
+};
 use crate::error::Usage;
 use crate::fault::time::duration;
 use crate::fault::{
@@ -52,10 +55,10 @@ pub(crate) struct DrillArgs {
     ///
     /// Accepts the same peers as a fault; see `playdead dead-host --help`. dead-process and hung-process need a port.
     /// A role, such as leader, is resolved again for each round.
-    #[arg(value_name = "PEER", required_unless_present = "etcd", value_parser = ListParser(parse_peers))]
+    #[arg(value_name = "PEER", required_unless_present_any = ["etcd", "server", "leads"], value_parser = ListParser(parse_peers))]
     peers: Vec<List<PeerSpec>>,
     /// The client or service (after --). Runs here, unless --inside is given.
-    #[arg(last = true, required_unless_present = "request", value_name = "COMMAND")]
+    #[arg(last = true, required_unless_present_any = ["request", "leads"], value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
     /// Test a service with this http:// URL or shell command.
     ///
@@ -176,6 +179,8 @@ pub(crate) struct DrillArgs {
     /// --etcd, only the rounds are listed.
     #[arg(long, hide_short_help = true)]
     pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) own_server: DrillServerArgs,
     /// Test a service against losing etcd, in a private cluster or at URL.
     ///
     /// Without URL, drill starts three members, runs COMMAND beside them, and removes them when it exits. This needs
@@ -211,8 +216,7 @@ pub(crate) struct DrillArgs {
     ///
     /// With --leads, it runs on copy1's host before each round with two copies, and copy2 gets a copy of the files that
     /// it leaves in `$PLAYDEAD_WORK`.
-    #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
-    #[arg(conflicts_with = "peers", hide_short_help = true)]
+    #[arg(long, value_name = "COMMAND", value_parser = check_command, help_heading = SERVER, hide_short_help = true)]
     pub(crate) setup: Option<String>,
     /// Shell command that must succeed whenever etcd has a quorum.
     ///
@@ -220,7 +224,7 @@ pub(crate) struct DrillArgs {
     /// a restart do not count. Once drill has stopped the service or ended its lease, they do not count until the
     /// service works again.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
-    #[arg(conflicts_with = "peers")]
+    #[arg(conflicts_with_all = ["peers", "server"])]
     pub(crate) always: Option<String>,
     /// Shell command that must succeed once all members are lost.
     ///
@@ -228,15 +232,14 @@ pub(crate) struct DrillArgs {
     /// long-outage, from the limit (15s, or --max-gap) until the heal. The service's lease should therefore be shorter
     /// than the limit.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
-    #[arg(conflicts_with = "peers", hide_short_help = true)]
+    #[arg(conflicts_with_all = ["peers", "server"], hide_short_help = true)]
     pub(crate) when_alone: Option<String>,
     /// Engine of a start script's image.
     ///
     /// A script starts an image with `exec docker run $PLAYDEAD_CONTAINER_OPTIONS IMAGE`, without quotes. drill finds
     /// the engine by reading COMMAND and the script that it names. Use this option if the call is elsewhere, such as in
     /// a Makefile or a second script.
-    #[arg(long, value_enum, ignore_case = true, requires_all = ["etcd", "command"], help_heading = ETCD)]
-    #[arg(conflicts_with = "peers", hide_short_help = true)]
+    #[arg(long, value_enum, ignore_case = true, requires = "command", help_heading = SERVER, hide_short_help = true)]
     pub(crate) engine: Option<EngineName>,
     #[command(flatten)]
     pub(crate) lab: DrillLabArgs,
@@ -373,12 +376,6 @@ fn etcd_url(text: &str) -> Result<String, String> {
     }
 }
 
-fn find_kinds(option: &str, names: &[String]) -> Result<Vec<DrillKind>, Usage> {
-    let find =
-        |name: &String| DrillKind::from_str(name, true).map_err(|_| Usage(format!("{option} {name} needs --etcd")));
-    names.iter().map(find).collect()
-}
-
 fn find_plan(name: &str, has_private_lab: bool) -> Result<&'static Plan, Usage> {
     let all = Plan::all(has_private_lab);
     all.iter().copied().find(|plan| plan.name.eq_ignore_ascii_case(name)).ok_or_else(|| {
@@ -387,20 +384,84 @@ fn find_plan(name: &str, has_private_lab: bool) -> Result<&'static Plan, Usage> 
     })
 }
 
-fn etcd_round_name(name: &str) -> Result<&'static str, Usage> {
-    match PairPlan::named(name) {
-        Some(plan) => Ok(plan.name),
-        None => Ok(find_plan(name, true)?.name),
-    }
-}
-
 impl DrillArgs {
+    /// Refuses the options that this kind of drill does not have.
+    pub(crate) fn check(&self) -> Result<(), Usage> {
+        let has_leads = self.pair.leads.is_some();
+        if self.coordinator().is_none() {
+            let options = [
+                ("--leads", has_leads),
+                ("--setup", self.setup.is_some()),
+                ("--forward", !self.own_server.forward.is_empty()),
+                ("--engine", self.engine.is_some()),
+            ];
+            if let Some((option, _)) = options.into_iter().find(|(_, is_given)| *is_given) {
+                let instead = if self.peers.is_empty() { "" } else { " instead of PEER" };
+                return Err(Usage(format!("{option} needs --etcd or --server COMMAND{instead}")));
+            }
+        }
+        if has_leads && self.command.is_empty() {
+            return Err(Usage("--leads starts two copies of the service, so it needs `-- COMMAND`".into()));
+        }
+        if self.has_server() {
+            if self.command.is_empty() {
+                return Err(Usage("--server starts the service in a private lab, so it needs `-- COMMAND`".into()));
+            }
+            if has_leads && self.pair.ttl.is_none() {
+                return Err(Usage(
+                    "--leads with --server needs --ttl, the longest time for which the server keeps a silent leader's lock"
+                        .into(),
+                ));
+            }
+            if has_leads && self.request.is_some() {
+                return Err(Usage(
+                    "with --server, --request tests one copy and --leads two; run a drill for each".into(),
+                ));
+            }
+        }
+        self.own_server.check()
+    }
+
+    pub(crate) fn has_server(&self) -> bool {
+        self.own_server.server.is_some()
+    }
+
+    /// Whether the rounds are those of `drill PEER`.
+    pub(crate) fn has_peer_rounds(&self) -> bool {
+        self.etcd.is_none() && self.pair.leads.is_none()
+    }
+
+    fn coordinator(&self) -> Option<Coordinator> {
+        if self.has_server() { Some(Coordinator::Server) } else { self.etcd.as_ref().map(|_| Coordinator::Etcd) }
+    }
+
     /// The rounds of a drill of one peer: those of `--kinds`, or else the default and the accepted ones.
     pub(crate) fn peer_kinds(&self) -> Result<Vec<DrillKind>, Usage> {
-        if self.kinds.is_empty() {
-            return Ok([DrillKind::DEFAULT.into(), find_kinds("--accept", &self.accept)?].concat());
+        if !self.kinds.is_empty() {
+            return self.kinds.iter().map(|name| self.find_kind("--kinds", name)).collect();
         }
-        find_kinds("--kinds", &self.kinds)
+        let mut kinds = Vec::from(DrillKind::DEFAULT);
+        if self.has_server() {
+            kinds.extend(DrillKind::ONLY_FOR_SERVER);
+        }
+        for name in &self.accept {
+            kinds.push(self.find_kind("--accept", name)?);
+        }
+        Ok(kinds)
+    }
+
+    fn find_kind(&self, option: &str, name: &str) -> Result<DrillKind, Usage> {
+        let needed = match (DrillKind::from_str(name, true), PairPlan::named(name)) {
+            (Ok(kind), _) if self.has_server() || !DrillKind::ONLY_FOR_SERVER.contains(&kind) => return Ok(kind),
+            (Ok(DrillKind::StartAlone), _) => "--etcd or --server",
+            (Ok(_), _) => "--server",
+            (_, Some(plan)) if !plan.applies_to(Coordinator::Server) => "--etcd and --leads",
+            (_, Some(_)) if self.has_server() => "--leads",
+            (_, Some(plan)) if !plan.applies_to(Coordinator::Etcd) => "--server and --leads",
+            (_, Some(_)) => "--etcd or --server, and --leads",
+            (_, None) => "--etcd",
+        };
+        Err(Usage(format!("{option} {name} needs {needed}")))
     }
 
     /// The same for the rounds of `--etcd` that have one copy.
@@ -420,31 +481,62 @@ impl DrillArgs {
 
     /// `None` without `--leads`. `command` is COMMAND, quoted for the shell.
     pub(crate) fn pair_options(&self, command: String) -> Result<Option<PairOptions>, Usage> {
-        if self.pair.leads.is_none()
-            && let Some(plan) = self.kinds.iter().chain(&self.accept).find_map(|name| PairPlan::named(name))
-        {
-            return Err(Usage(format!("{} runs two copies, so it needs --leads", plan.name)));
+        let Some(coordinator) = self.coordinator() else { return Ok(None) };
+        for name in &self.kinds {
+            self.check_pair_round(name, coordinator)?;
         }
 
-        let mut plans: Vec<_> = if self.kinds.is_empty() { PairPlan::all().collect() } else { Vec::new() };
+        let mut plans = if self.kinds.is_empty() { PairPlan::all_for(coordinator).collect() } else { Vec::new() };
         for plan in self.kinds.iter().filter_map(|name| PairPlan::named(name)) {
             if !plans.iter().any(|earlier| earlier.name == plan.name) {
                 plans.push(plan);
             }
         }
-        Ok(self.pair.options(plans, command))
+        Ok(self.pair.options(coordinator, plans, command))
+    }
+
+    fn check_pair_round(&self, name: &str, coordinator: Coordinator) -> Result<(), Usage> {
+        let has_leads = self.pair.leads.is_some();
+        let problem = match PairPlan::named(name) {
+            Some(plan) if !plan.applies_to(coordinator) => {
+                format!("{} needs {}", plan.name, if self.has_server() { "--etcd" } else { "--server" })
+            }
+            Some(plan) if !has_leads => format!("{} runs two copies, so it needs --leads", plan.name),
+            None if has_leads && self.has_server() => {
+                let known: Vec<_> = PairPlan::all_for(coordinator).map(|plan| plan.name).collect();
+                format!("{name} is not a round of --server with --leads; rounds: {}", known.join(", "))
+            }
+            _ => return Ok(()),
+        };
+        Err(Usage(problem))
     }
 
     pub(crate) fn lab_conditions(&self) -> LabConditions {
-        self.lab.conditions(self.pair.leads.is_some())
+        self.lab.conditions(&self.own_server.forward)
+    }
+
+    /// The number of hosts for copies in a lab of the rounds with one copy. Without any, the service runs on the agent.
+    pub(crate) fn copy_hosts(&self) -> u8 {
+        if self.pair.leads.is_some() { 2 } else { 0 }
     }
 
     /// The rounds of `--accept`, by their names in the report.
     pub(crate) fn accepted(&self) -> Result<Vec<&'static str>, Usage> {
-        if self.etcd.is_some() {
-            return self.accept.iter().map(|name| etcd_round_name(name)).collect();
+        let mut names = Vec::new();
+        for name in &self.accept {
+            if self.has_peer_rounds() {
+                names.push(self.find_kind("--accept", name)?.name());
+                continue;
+            }
+            if let Some(coordinator) = self.coordinator() {
+                self.check_pair_round(name, coordinator)?;
+            }
+            names.push(match PairPlan::named(name) {
+                Some(plan) => plan.name,
+                None => find_plan(name, true)?.name,
+            });
         }
-        Ok(find_kinds("--accept", &self.accept)?.into_iter().map(DrillKind::name).collect())
+        Ok(names)
     }
 
     pub(crate) fn jobs(&self) -> usize {

@@ -1,6 +1,5 @@
 //! The options of `playdead drill --etcd` that shape its private cluster.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -10,22 +9,12 @@ use crate::error::Usage;
 
 pub(super) const ETCD: &str = "Loss of etcd";
 
-// clap waives `requires = "etcd"` if a peer is given, because a peer conflicts with `--etcd`.
+// clap waives `requires = "etcd"` beside a peer or `--server`, because those conflict with `--etcd`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DrillLabArgs {
-    /// Let the service reach this port of the host, or LOCAL:HOST:PORT.
-    ///
-    /// drill relays the TCP port from the service's loopback in the private cluster to this host's loopback. With
-    /// 5433:db1:5432, the service reaches db1:5432 at 127.0.0.1:5433. Repeat the option, or separate ports with commas.
-    ///
-    /// The server must accept connections when drill starts, and no fault affects it. All jobs share it, so use
-    /// `$PLAYDEAD_JOB`, which counts from 1, to give each job its own database.
-    #[arg(long, value_name = "PORT", value_delimiter = ',', requires = "etcd", help_heading = ETCD)]
-    #[arg(conflicts_with = "peers", hide_short_help = true)]
-    pub(crate) forward: Vec<Forward>,
     /// etcd executable for the private cluster [default: system etcd].
     #[arg(long, value_name = "PATH", requires = "etcd", help_heading = ETCD, hide_short_help = true)]
-    #[arg(conflicts_with = "peers")]
+    #[arg(conflicts_with_all = ["peers", "server"])]
     etcd_binary: Option<PathBuf>,
     /// Make the private cluster require TLS and a client certificate.
     ///
@@ -34,27 +23,27 @@ pub(crate) struct DrillLabArgs {
     ///
     /// The keys are made for this drill, and local users can read them.
     #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
-    #[arg(conflicts_with = "peers")]
+    #[arg(conflicts_with_all = ["peers", "server"])]
     etcd_tls: bool,
     /// Make the private cluster require a user name and password.
     ///
     /// The service and the checks get `ETCDCTL_USER` and `ETCDCTL_PASSWORD`. The members lose their tokens in
     /// all-restart, so the service must log in again.
     #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
-    #[arg(conflicts_with = "peers")]
+    #[arg(conflicts_with_all = ["peers", "server"])]
     etcd_auth: bool,
     /// Give the service host names, each with an IPv4 and an IPv6 address.
     ///
     /// The endpoints are then etcd1:2379 and so on. A client that tries each address in turn can take longer to give up
     /// on a member.
     #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
-    #[arg(conflicts_with = "peers")]
+    #[arg(conflicts_with_all = ["peers", "server"])]
     etcd_host_names: bool,
     /// Pass this flag to each member, e.g. --etcd-flag=--max-txn-ops=256.
     ///
     /// Write the flag with its dashes, and join its value with `=`. Repeat the option for each flag.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
-    #[arg(conflicts_with = "peers")]
+    #[arg(conflicts_with_all = ["peers", "server"])]
     etcd_flag: Vec<String>,
 }
 
@@ -62,7 +51,6 @@ impl DrillLabArgs {
     /// The name of one of these options that the user has given.
     pub(crate) fn first_given(&self) -> Option<&'static str> {
         let options = [
-            ("--forward", !self.forward.is_empty()),
             ("--etcd-binary", self.etcd_binary.is_some()),
             ("--etcd-tls", self.etcd_tls),
             ("--etcd-auth", self.etcd_auth),
@@ -76,25 +64,17 @@ impl DrillLabArgs {
         if self.etcd_flag.iter().any(|flag| flag.contains('\n')) {
             return Err(Usage("--etcd-flag must not contain a newline".into()));
         }
-
-        let mut ports = BTreeSet::new();
-        for Forward { local_port, .. } in &self.forward {
-            if !ports.insert(local_port) {
-                return Err(Usage(format!("--forward has the local port {local_port} twice")));
-            }
-        }
         Ok(())
     }
 
-    pub(super) fn conditions(&self, has_copies: bool) -> LabConditions {
+    pub(super) fn conditions(&self, forwards: &[Forward]) -> LabConditions {
         LabConditions {
             binary: self.etcd_binary.clone(),
             has_tls: self.etcd_tls,
             has_auth: self.etcd_auth,
             has_host_names: self.etcd_host_names,
-            has_copies,
             flags: self.etcd_flag.clone(),
-            forwards: self.forward.clone(),
+            forwards: forwards.into(),
         }
     }
 }

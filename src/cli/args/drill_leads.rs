@@ -1,16 +1,15 @@
-//! The options of `playdead drill --etcd` for two copies of a service.
+//! The options of `playdead drill` for two copies of a service.
 
 use std::time::Duration;
 
 use clap::Args;
 
-use super::drill_lab::ETCD;
-use crate::drill::{PairOptions, PairPlan};
+use crate::drill::{Coordinator, PairOptions, PairPlan};
 use crate::fault::time::duration;
 
+const LEADERS: &str = "Leader election";
 const DEFAULT_READY_WITHIN: Duration = Duration::from_secs(90);
 
-// clap waives `requires` if a peer is given, because a peer conflicts with `--etcd`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DrillLeadsArgs {
     /// Test two copies with this check, which exits with 0 on the leader.
@@ -40,8 +39,8 @@ pub(crate) struct DrillLeadsArgs {
     /// A round fails if both copies lead, if no copy that can reach a quorum leads for the TTL plus 15s (--max-gap), if
     /// the standby is not ready in time (--ready-within), or if it takes over in leader-blips. A frozen leader has 5s
     /// to step down after it resumes.
-    #[arg(long, value_name = "COMMAND", requires_all = ["etcd", "command"], value_parser = check_command)]
-    #[arg(conflicts_with = "peers", help_heading = ETCD)]
+    #[arg(long, value_name = "COMMAND", value_parser = check_command)]
+    #[arg(help_heading = LEADERS)]
     pub(crate) leads: Option<String>,
     /// Shell command that exits with 0 once the standby can take over.
     ///
@@ -51,14 +50,14 @@ pub(crate) struct DrillLeadsArgs {
     ///
     /// The standby must also have connected to etcd. Without this option, it is ready 3s after it has connected.
     #[arg(long, value_name = "COMMAND", requires = "leads", value_parser = check_command)]
-    #[arg(conflicts_with = "peers", help_heading = ETCD, hide_short_help = true)]
+    #[arg(help_heading = LEADERS, hide_short_help = true)]
     ready: Option<String>,
     /// How long the standby may take to become ready [default: 90s].
     ///
     /// If it takes longer after a failure, the round fails with "did not rejoin". Before the first fault, drill exits
     /// with 1 instead. --ready defines when the standby is ready.
     #[arg(long, value_name = "DURATION", requires = "leads", value_parser = duration)]
-    #[arg(conflicts_with = "peers", help_heading = ETCD, hide_short_help = true)]
+    #[arg(help_heading = LEADERS, hide_short_help = true)]
     ready_within: Option<Duration>,
     /// TTL of the leader's lock [default: the copies' longest lease TTL].
     ///
@@ -67,8 +66,8 @@ pub(crate) struct DrillLeadsArgs {
     ///
     /// This option is required if the copies have no lease, as with v2 keys, or if their longest TTL is above 60s.
     #[arg(long, value_name = "DURATION", requires = "leads", value_parser = duration)]
-    #[arg(conflicts_with = "peers", help_heading = ETCD, hide_short_help = true)]
-    ttl: Option<Duration>,
+    #[arg(help_heading = LEADERS, hide_short_help = true)]
+    pub(super) ttl: Option<Duration>,
 }
 
 pub(super) fn check_command(text: &str) -> Result<String, String> {
@@ -80,9 +79,15 @@ pub(super) fn check_command(text: &str) -> Result<String, String> {
 
 impl DrillLeadsArgs {
     /// `None` without `--leads`.
-    pub(super) fn options(&self, plans: Vec<&'static PairPlan>, command: String) -> Option<PairOptions> {
+    pub(super) fn options(
+        &self,
+        coordinator: Coordinator,
+        plans: Vec<&'static PairPlan>,
+        command: String,
+    ) -> Option<PairOptions> {
         Some(PairOptions {
             plans,
+            coordinator,
             command,
             leads: self.leads.clone()?,
             ready: self.ready.clone(),

@@ -19,7 +19,7 @@ pub(crate) enum Doubt {
 
 impl Evidence<'_> {
     pub(crate) fn doubt(&self, measured: &Measured, overdue: &[Stall], would_pass: bool) -> Option<Doubt> {
-        if self.fault.evidence.verdict() == Verdict::Untested {
+        if self.has_fault_missed() {
             return Some(Doubt::NoTraffic);
         }
         // An overdue stall shows that the fault has affected the client.
@@ -37,6 +37,13 @@ impl Evidence<'_> {
             return Some(self.unless_blind(Doubt::NoSource));
         }
         None
+    }
+
+    fn has_fault_missed(&self) -> bool {
+        if self.fault.is_real {
+            return !self.had_open_connection() && !self.has_sent_to_peer_during_fault();
+        }
+        self.fault.evidence.verdict() == Verdict::Untested
     }
 
     /// An error or a hang shows that the fault has affected the client. Successes alone do not.
@@ -164,6 +171,7 @@ impl Evidence<'_> {
             (Some(Doubt::PeerUnused), _) => {
                 "name the server that the client uses, or increase --settle if it uses this one rarely"
             }
+            _ if fault.is_real => "check that the client uses the server at $PLAYDEAD_SERVER",
             (_, DrillKind::Forgotten) => "if the client connects for each operation, leave forgotten out of --kinds",
             _ if fault.evidence.contacted.is_some() => "check the peer's address and port",
             _ => "check the peer's address and port, and that the client's traffic passes the target (see --inside)",

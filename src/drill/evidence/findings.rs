@@ -20,8 +20,9 @@ pub(crate) struct Findings<'a> {
 impl<'a> Findings<'a> {
     pub(crate) fn of(evidence: &Evidence<'a>) -> Self {
         let limits_after = evidence.limits_after_fault().reduced_by(evidence.hidden_recovery_time());
+        let during = if evidence.fault.kind.must_be_noticed() { evidence.stalls_during_fault() } else { Vec::new() };
         Self {
-            during: evidence.limits_during_fault().overdue(&evidence.stalls_during_fault()),
+            during: evidence.limits_during_fault().overdue(&during),
             after: limits_after.overdue(&evidence.stalls_after_fault()),
         }
     }

@@ -97,6 +97,9 @@ pub(super) struct FaultHistory {
     /// The current time, and finally the end of the round.
     pub(super) end: Duration,
     pub(super) evidence: FaultEvidence,
+    /// Whether drill has really killed or frozen the server, so that no rule can count the client's packets.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_real: bool,
     /// A line under the fault that looks like an error, but was not counted as one.
     pub(super) missed_error: Option<String>,
     /// The ports on which another host counts as a server like the peer, and not as a proxy in front of it.
@@ -120,6 +123,7 @@ impl FaultHistory {
             heal_completed: None,
             end: active,
             evidence: FaultEvidence::default(),
+            is_real: false,
             missed_error: None,
             server_ports: BTreeSet::new(),
         }

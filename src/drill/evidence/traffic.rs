@@ -183,6 +183,12 @@ impl Evidence<'_> {
             && !self.sockets.connections.iter().any(was_open)
     }
 
+    /// Whether the last sample before the fault had a connection to the peer.
+    pub(super) fn had_open_connection(&self) -> bool {
+        let requested = self.fault.requested;
+        self.sockets.connections.iter().any(|one| (one.first_seen..=one.last_established).contains(&requested))
+    }
+
     /// The lasting connections from which the client read just before the fault.
     fn connections_in_use(&self) -> impl Iterator<Item = &Connection> {
         let from = self.fault.working_since;

@@ -74,9 +74,9 @@ fn loopback(port: u16) -> [SocketAddr; 2] {
 }
 
 /// Accepts connections until it is dropped.
-pub(super) struct Relay {
+pub(crate) struct Relay {
     /// Where it listens in the lab.
-    pub(super) endpoints: [SocketAddr; 2],
+    pub(super) endpoints: Vec<SocketAddr>,
     listeners: Vec<TcpListener>,
 }
 
@@ -85,13 +85,27 @@ impl Relay {
     pub(super) fn start(forward: &Forward, ns: &NetNs) -> Result<Self> {
         let server = forward.find_server().with_context(|| format!("--forward: cannot connect to {forward}"))?;
         allow_more_files();
+        // Without a thread, the connection is closed.
+        let relay = move |client| drop(start(move || serve(&client, server)));
+        Self::listen(loopback(forward.local_port).into(), ns, relay).context("--forward")
+    }
 
-        let mut relay = Self { endpoints: loopback(forward.local_port), listeners: Vec::new() };
-        for endpoint in relay.endpoints {
+    /// Closes each connection at once, as a proxy does whose server is dead.
+    pub(crate) fn without_server(endpoints: Vec<SocketAddr>, ns: &NetNs) -> Result<Self> {
+        Self::listen(endpoints, ns, drop)
+    }
+
+    fn listen(
+        endpoints: Vec<SocketAddr>,
+        ns: &NetNs,
+        handle: impl Fn(TcpStream) + Copy + Send + 'static,
+    ) -> Result<Self> {
+        let mut relay = Self { endpoints, listeners: Vec::new() };
+        for endpoint in &relay.endpoints {
             let listener = ns.run(|| TcpListener::bind(endpoint))?;
-            let listener = listener.with_context(|| format!("--forward: cannot listen on {endpoint}"))?;
+            let listener = listener.with_context(|| format!("cannot listen on {endpoint}"))?;
             relay.listeners.push(listener.try_clone()?);
-            start(move || accept_all(&listener, server))?;
+            start(move || accept_all(&listener, handle))?;
         }
         Ok(relay)
     }
@@ -106,11 +120,10 @@ impl Drop for Relay {
     }
 }
 
-fn accept_all(listener: &TcpListener, server: SocketAddr) {
+fn accept_all(listener: &TcpListener, handle: impl Fn(TcpStream)) {
     for client in listener.incoming() {
         match client {
-            // Without a thread, the connection is closed.
-            Ok(client) => drop(start(move || serve(&client, server))),
+            Ok(client) => handle(client),
             Err(error) if error.kind() == ErrorKind::InvalidInput => return,
             Err(_) => thread::sleep(ACCEPT_RETRY_PAUSE),
         }

@@ -39,8 +39,8 @@ pub(crate) struct History<'a> {
 
 impl<'a> History<'a> {
     pub(crate) fn of(etcd: &'a Etcd) -> Result<Self> {
-        let lab = etcd.lab.as_ref().context("this round destroys data, so it runs only in the private cluster")?;
-        Ok(Self { etcd, lab: &lab.name })
+        let lab = etcd.lab().context("this round destroys data, so it runs only in the private cluster")?;
+        Ok(Self { etcd, lab: lab.name() })
     }
 
     pub(crate) fn leases(&self) -> Result<Vec<GrantedLease>> {

@@ -1,9 +1,10 @@
-//! The cluster of `drill --etcd`: its members, and what drill can do to them.
+//! The cluster of `drill --etcd`: its members, and what drill can do to them. `private` also serves `drill --server`.
 
 mod auth;
 mod client_port;
 mod forward;
 mod history;
+mod members;
 mod no_proxy;
 mod private;
 mod shared;
@@ -18,10 +19,13 @@ use anyhow::{Context, Result, bail, ensure};
 use nix::unistd::User;
 
 pub(crate) use self::forward::Forward;
+pub(super) use self::forward::Relay;
 pub(super) use self::history::{GrantedLease, History, LeaseId};
-use self::private::PrivateLab;
-pub(super) use self::private::ServiceHost;
-pub(crate) use self::private::{LabConditions, check_space_for_labs};
+use self::members::PrivateCluster;
+pub(crate) use self::members::{LabConditions, check_space_for_labs};
+pub(super) use self::no_proxy::variables as no_proxy_variables;
+pub(crate) use self::private::service_node;
+pub(super) use self::private::{LabHost, PrivateLab};
 pub(crate) use self::shared::RequestNamespace;
 use crate::cleanup::guard::{CleanupAction, Script};
 use crate::cleanup::node_action::node_variables;
@@ -31,7 +35,6 @@ use crate::cluster::{
     check_health,
 };
 use crate::fault::{PeerSpec, joined};
-use crate::linux::container::launch::Network;
 use crate::linux::netlink::sockets::{Ends, abort_connections};
 
 pub(super) const ETCDCTL_ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
@@ -52,7 +55,7 @@ pub(crate) struct Etcd {
     checked: Arc<Cluster>,
     /// Where health checks come from. Without one, each member is checked in its own namespace.
     observer: Option<Observer>,
-    lab: Option<PrivateLab>,
+    private: Option<PrivateCluster>,
     /// Describes a member that must not be killed, because it would lose its data.
     pub(crate) volatile_member: Option<String>,
     /// Set by the census. Until then drill sends no v2 request, which would count as that of a client.
@@ -66,11 +69,11 @@ pub(crate) struct Member {
 
 impl Etcd {
     /// Starts a lab that ends with this value. Also returns the lab's nodes.
-    pub(crate) fn in_private_lab(conditions: &LabConditions) -> Result<(Self, Arc<Cluster>)> {
-        let lab = PrivateLab::start(conditions)?;
-        let cluster = Arc::new(Cluster::new(lab.nodes()?, OtherNames::Rejected));
+    pub(crate) fn in_private_lab(conditions: &LabConditions, copies: u8) -> Result<(Self, Arc<Cluster>)> {
+        let private = PrivateCluster::start(conditions, copies)?;
+        let cluster = Arc::new(Cluster::new(private.nodes()?, OtherNames::Rejected));
         let members = cluster.members().cloned().collect();
-        let etcd = Self { lab: Some(lab), ..Self::new(members, Arc::clone(&cluster), None)? };
+        let etcd = Self { private: Some(private), ..Self::new(members, Arc::clone(&cluster), None)? };
         if conditions.has_auth {
             let first = EtcdMember { timeout: AUTH_SETUP_TIMEOUT, ..etcd.member(&etcd.names()[0])? };
             auth::enable(&first).context("cannot enable authentication in the private cluster")?;
@@ -87,7 +90,7 @@ impl Etcd {
             tls_files: TlsFiles::default(),
             checked,
             observer,
-            lab: None,
+            private: None,
             volatile_member: None,
             has_v2_client: false.into(),
         };
@@ -134,7 +137,7 @@ impl Etcd {
 
     /// The variables with which the service, its checks and etcdctl reach the cluster.
     pub(super) fn environment(&self) -> BTreeMap<String, String> {
-        let mut variables = self.lab.as_ref().map_or_default(|lab| lab.client_port.environment());
+        let mut variables = self.private.as_ref().map_or_default(|private| private.client_port.environment());
         let authorities = self.members.iter().map(|member| self.authority(member));
         variables.insert("ETCD_ENDPOINTS".into(), joined(authorities, ","));
         variables.insert(ETCDCTL_ENDPOINTS.into(), self.endpoints_without(&[]));
@@ -149,25 +152,18 @@ impl Etcd {
             hosts.extend(member.endpoints.all.iter().map(|endpoint| endpoint.ip().to_string()));
             hosts.extend(member.node.access.server_names.iter().chain(&member.endpoints.host_name).cloned());
         }
-        for (address, name) in self.service_network().iter().flat_map(|network| &network.hosts) {
-            hosts.extend([address.to_string(), name.clone()]);
-        }
+        hosts.extend(self.lab().map_or_default(|lab| lab.addresses_and_names()));
         hosts
     }
 
     /// `None` on the user's cluster.
-    pub(super) fn service_network(&self) -> Option<&Network> {
-        Some(&self.service_hosts().first()?.network)
-    }
-
-    /// Empty on the user's cluster.
-    pub(super) fn service_hosts(&self) -> &[ServiceHost] {
-        self.lab.as_ref().map_or(&[], |lab| &lab.hosts)
+    pub(super) fn lab(&self) -> Option<&Arc<PrivateLab>> {
+        Some(&self.private.as_ref()?.lab)
     }
 
     /// The endpoints of `--forward`.
     pub(super) fn forwarded(&self) -> impl Iterator<Item = SocketAddr> {
-        self.lab.iter().flat_map(|lab| &lab.relays).flat_map(|relay| relay.endpoints)
+        self.lab().into_iter().flat_map(|lab| lab.forwarded())
     }
 
     /// Those of etcdctl's variables for the user's cluster that can conflict with a script's own flags.
@@ -188,20 +184,20 @@ impl Etcd {
 
     /// The `HOST:PORT` that the service is given.
     fn authority(&self, member: &Member) -> String {
-        match &self.lab {
-            Some(lab) => lab.client_port.authority(&member.node.name, member.endpoints.preferred),
+        match &self.private {
+            Some(private) => private.client_port.authority(&member.node.name, member.endpoints.preferred),
             None => member.endpoints.authority(),
         }
     }
 
     /// Does nothing unless this is a private cluster with TLS.
     pub(super) fn give_client_key_to(&self, user: &User) -> Result<()> {
-        let certificates = self.lab.as_ref().and_then(|lab| lab.client_port.tls.as_ref());
+        let certificates = self.private.as_ref().and_then(|private| private.client_port.tls.as_ref());
         certificates.map_or(Ok(()), |files| files.give_client_key_to(user))
     }
 
     fn is_lab_with_tls(&self) -> bool {
-        self.lab.as_ref().is_some_and(|lab| lab.client_port.tls.is_some())
+        self.private.as_ref().is_some_and(|private| private.client_port.tls.is_some())
     }
 
     pub(super) fn check_health(&self) -> Result<Snapshot> {
@@ -233,7 +229,7 @@ impl Etcd {
     }
 
     pub(super) fn is_lab_with_auth(&self) -> bool {
-        self.lab.as_ref().is_some_and(|lab| lab.client_port.has_auth)
+        self.private.as_ref().is_some_and(|private| private.client_port.has_auth)
     }
 
     /// The actions that apply `verb` to these members.
@@ -264,7 +260,7 @@ impl Etcd {
 
     /// Whether this is the private cluster, which has no other clients and ends with the drill.
     pub(super) fn is_private(&self) -> bool {
-        self.lab.is_some()
+        self.private.is_some()
     }
 }
 

@@ -12,7 +12,7 @@ const VARIABLES: [&str; 2] = ["no_proxy", "NO_PROXY"];
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Adds the loopback and `hosts` to the caller's lists.
-pub(super) fn variables(hosts: &[String]) -> BTreeMap<String, String> {
+pub(crate) fn variables(hosts: &[String]) -> BTreeMap<String, String> {
     let lists: Vec<_> = VARIABLES.into_iter().filter_map(environment::original).collect();
     let value = merge(&lists.join(","), hosts);
     VARIABLES.map(|name| (name.into(), value.clone())).into()

@@ -1,138 +1,110 @@
-//! The private cluster of one drill. Its own guard removes it even if drill is killed.
+//! The hosts of one job or round, with etcd's members or the user's server among them. The lab's own guard removes it
+//! even if drill is killed.
 
-use std::net::IpAddr;
-use std::path::PathBuf;
-use std::sync::atomic::AtomicBool;
+use std::net::{IpAddr, SocketAddr};
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 
-use super::client_port::ClientPort;
 use super::forward::{Forward, Relay};
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{CleanupAction, Guard};
-use crate::cluster::{Node, lab_nodes, wait_for_lab_with};
-use crate::lab::{self, Certificates, Layout, Options, OwnerLock, PRIVATE_PREFIX, Role};
+use crate::lab::{self, Layout, OwnerLock, PRIVATE_PREFIX, Role};
 use crate::linux::container::launch::Network;
 use crate::linux::netns::NetNs;
 
-const MEMBERS: u8 = 3;
-/// Without it, a member that returns from a partition forces an election, which would disturb the next round.
-const PRE_VOTE: &str = "--pre-vote=true";
-
-/// How the lab differs from the default. It applies to every round.
-#[expect(clippy::struct_excessive_bools, reason = "they are independent options")]
-pub(crate) struct LabConditions {
-    pub(crate) binary: Option<PathBuf>,
-    pub(crate) has_tls: bool,
-    pub(crate) has_auth: bool,
-    pub(crate) has_host_names: bool,
-    /// Whether the service runs on the hosts of two copies, instead of the agent.
-    pub(crate) has_copies: bool,
-    /// For every member. They override the lab's own.
-    pub(crate) flags: Vec<String>,
-    pub(crate) forwards: Vec<Forward>,
-}
-
-pub(super) struct PrivateLab {
-    pub(super) name: String,
-    pub(super) client_port: ClientPort,
+pub(crate) struct PrivateLab {
+    pub(super) layout: Layout,
     /// Where the service can run. A single copy runs on the first.
-    pub(super) hosts: Vec<ServiceHost>,
-    pub(super) relays: Vec<Relay>,
+    pub(crate) hosts: Vec<LabHost>,
+    relays: Vec<Relay>,
     guard: Guard,
     /// Dropped after the guard has exited.
     lock: Option<OwnerLock>,
 }
 
-pub(crate) struct ServiceHost {
+pub(crate) struct LabHost {
     /// The name of the lab's node.
     pub(crate) name: String,
     pub(crate) address: IpAddr,
     pub(crate) network: Network,
 }
 
-impl LabConditions {
-    /// The node on which a single copy of the service runs.
-    pub(crate) fn service_node(&self) -> String {
-        self.service_roles()[0].to_string()
-    }
-
-    fn service_roles(&self) -> &'static [Role] {
-        if self.has_copies { &[Role::Copy(1), Role::Copy(2)] } else { &[Role::Agent] }
-    }
-
-    pub(crate) fn member_names() -> Vec<String> {
-        (1..=MEMBERS).map(|number| Role::Etcd(number).to_string()).collect()
-    }
-
-    /// Fails if etcd is missing or rejects a flag.
-    pub(crate) fn etcd_version(&self) -> Result<Option<String>> {
-        Ok(lab::find_etcd(self.binary.as_deref(), &self.flags)?.version)
-    }
-}
-
-/// The labs of several jobs start at once, so each one's own check would still find enough space.
-pub(crate) fn check_space_for_labs(count: usize) -> Result<()> {
-    match lab::check_disk_space(count * usize::from(MEMBERS)) {
-        Err(error) if count > 1 => bail!("{error:#}, or use fewer --jobs"),
-        result => result,
-    }
-}
-
 impl PrivateLab {
-    pub(super) fn start(conditions: &LabConditions) -> Result<Self> {
+    /// A lab whose only server is the user's own. Without `copies`, the service runs on the agent.
+    pub(crate) fn for_server(copies: u8, forwards: &[Forward]) -> Result<Self> {
+        let mut lab = Self::reserve(0, copies)?;
+        lab::create_hosts(&lab.layout)?;
+        lab.start_relays(forwards)?;
+        Ok(lab)
+    }
+
+    /// Chooses the name, and arranges the removal of whatever is then created under it.
+    pub(super) fn reserve(members: u8, copies: u8) -> Result<Self> {
         let name = format!("{PRIVATE_PREFIX}{:08x}", fastrand::u32(..));
-        let client_port =
-            ClientPort { tls: None, has_auth: conditions.has_auth, has_host_names: conditions.has_host_names };
-        let layout = Layout { has_copies: conditions.has_copies, ..Layout::new(&name, MEMBERS, false)? };
-        let hosts = conditions.service_roles().iter().map(|role| service_host(&layout, *role)).collect();
-        let mut private = Self { name, client_port, hosts, relays: Vec::new(), guard: Guard::start()?, lock: None };
-        private.guard.add(private.removal())?;
-        private.lock = Some(OwnerLock::acquire(&private.name)?);
+        let layout = Layout { name, members, routed: false, copies };
+        let hosts = service_roles(copies).into_iter().map(|role| LabHost::of(&layout, role)).collect();
 
-        let options = Options {
-            layout,
-            heartbeat: None,
-            etcd: conditions.binary.clone(),
-            etcd_flags: [vec![PRE_VOTE.into()], conditions.flags.clone()].concat(),
-        };
-        if conditions.has_tls {
-            private.client_port.tls = Some(Certificates::issue(&options.layout)?);
-        }
+        let mut lab = Self { layout, hosts, relays: Vec::new(), guard: Guard::start()?, lock: None };
+        lab.guard.add(lab.removal())?;
+        lab.lock = Some(OwnerLock::acquire(lab.name())?);
+        Ok(lab)
+    }
 
-        let never = AtomicBool::new(false);
-        let made = lab::up_with_flags(&options, &|member| private.client_port.flags(member), &never)?;
-        for host in &private.hosts {
-            for forward in &conditions.forwards {
-                private.relays.push(Relay::start(forward, &NetNs::named(&host.network.netns)?)?);
+    pub(super) fn start_relays(&mut self, forwards: &[Forward]) -> Result<()> {
+        for host in &self.hosts {
+            for forward in forwards {
+                self.relays.push(Relay::start(forward, &NetNs::named(&host.network.netns)?)?);
             }
         }
-        // The advice around the cause is for a lab that stays.
-        wait_for_lab_with(&private.name, &private.client_port.access()?, &made, &never)
-            .map_err(|error| made.check_members().err().unwrap_or(error))?;
-        Ok(private)
+        Ok(())
     }
 
-    /// The members among them have drill's certificate and password.
-    pub(super) fn nodes(&self) -> Result<Vec<Node>> {
-        let mut nodes = lab_nodes(Some(&self.name))?;
-        for member in nodes.iter_mut().filter(|node| node.is_member()) {
-            member.access = self.client_port.access()?;
-        }
-        Ok(nodes)
+    pub(crate) fn name(&self) -> &str {
+        &self.layout.name
+    }
+
+    /// It exists only in a lab [for a server](Self::for_server).
+    pub(crate) fn server_host(&self) -> LabHost {
+        LabHost::of(&self.layout, Role::Server)
+    }
+
+    /// The addresses and names that resolve for the service.
+    pub(crate) fn addresses_and_names(&self) -> Vec<String> {
+        self.hosts[0].network.hosts.iter().flat_map(|(address, name)| [address.to_string(), name.clone()]).collect()
+    }
+
+    /// The endpoints of `--forward`.
+    pub(super) fn forwarded(&self) -> impl Iterator<Item = SocketAddr> {
+        self.relays.iter().flat_map(|relay| relay.endpoints.clone())
     }
 
     fn removal(&self) -> CleanupAction {
-        CleanupAction::RemoveLab(self.name.clone())
+        CleanupAction::RemoveLab(self.name().to_owned())
     }
 }
 
-/// Many elections identify a candidate by its host name, so each copy has its own.
-fn service_host(layout: &Layout, role: Role) -> ServiceHost {
-    let lab::Node { name, netns, addresses, .. } = lab::Node::of(layout, role);
-    let own_name = if role == Role::Agent { lab::host_name() } else { name.clone() };
-    let hosts = layout.names_on(role, &own_name);
-    ServiceHost { name, address: addresses[0], network: Network { netns, own_name, hosts } }
+/// The node on which a single copy of the service runs.
+pub(crate) fn service_node(copies: u8) -> String {
+    service_roles(copies)[0].to_string()
+}
+
+fn service_roles(copies: u8) -> Vec<Role> {
+    if copies == 0 { vec![Role::Agent] } else { (1..=copies).map(Role::Copy).collect() }
+}
+
+impl LabHost {
+    /// Many elections identify a candidate by its host name, so each copy has its own.
+    fn of(layout: &Layout, role: Role) -> Self {
+        let lab::Node { name, netns, addresses, .. } = lab::Node::of(layout, role);
+        let own_name = if role == Role::Agent { lab::host_name() } else { name.clone() };
+        let hosts = layout.names_on(role, &own_name);
+        Self { name, address: addresses[0], network: Network { netns, own_name, hosts } }
+    }
+
+    /// The namespace for its commands, with its host name.
+    pub(crate) fn namespace(&self) -> Result<NetNs> {
+        Ok(NetNs::named(&self.network.netns)?.with_host_name(&self.name))
+    }
 }
 
 impl Drop for PrivateLab {

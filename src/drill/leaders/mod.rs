@@ -1,4 +1,4 @@
-//! `drill --etcd --leads`: tests the leader election of two copies of a service.
+//! `drill --leads`: tests the leader election of two copies of a service.
 //!
 //! Each round has its own lab, work directory and pair of copies, so none inherits keys, files or damage from another.
 
@@ -14,34 +14,44 @@ use anyhow::Result;
 
 #[cfg(test)]
 pub(super) use self::judge::PairRecording;
-pub(crate) use self::plan::PairPlan;
+pub(crate) use self::plan::{Coordinator, PairPlan};
 pub(super) use self::report::LeadersReport;
-use self::round::TestedMembers;
-use crate::cleanup::guard::Guard;
+use self::round::{LabCoordinator, TestedMembers};
 use crate::drill::etcd::EtcdDrill;
 use crate::drill::lab::{Etcd, LabConditions};
-use crate::drill::service::{Launch, SHARED_SUBDIRECTORY, Setup};
+use crate::drill::options::Options;
+use crate::drill::service::{Launch, SHARED_SUBDIRECTORY, ServerOptions, Setup};
 use crate::drill::stage::{Stage, StepEnd};
 use crate::ops::Executor;
 
 #[derive(Debug, Clone)]
 pub(crate) struct PairOptions {
     pub(crate) plans: Vec<&'static PairPlan>,
+    pub(crate) coordinator: Coordinator,
     /// The service, quoted for the shell.
     pub(crate) command: String,
     pub(crate) leads: String,
     pub(crate) ready: Option<String>,
     pub(crate) ready_within: Duration,
-    /// Replaces the TTL of the copies' leases.
+    /// Replaces the TTL of the copies' leases. `--server` requires it.
     pub(crate) ttl: Option<Duration>,
 }
 
 pub(crate) struct LeadersDrill {
-    /// Runs first. It may have no rounds.
-    pub(crate) with_one_copy: EtcdDrill,
+    pub(crate) options: Options,
     pub(crate) pair: PairOptions,
-    pub(crate) conditions: LabConditions,
     pub(crate) launch: Launch,
+    pub(crate) labs: Labs,
+}
+
+/// What the lab of each round has beside the copies.
+pub(crate) enum Labs {
+    /// `with_one_copy` runs first. It may have no rounds.
+    Etcd {
+        conditions: LabConditions,
+        with_one_copy: Box<EtcdDrill>,
+    },
+    Server(ServerOptions),
 }
 
 impl PairOptions {
@@ -51,55 +61,77 @@ impl PairOptions {
 }
 
 impl LeadersDrill {
+    pub(crate) fn with_one_copy(&self) -> Option<&EtcdDrill> {
+        if let Labs::Etcd { with_one_copy, .. } = &self.labs { Some(with_one_copy) } else { None }
+    }
+
+    pub(super) fn round_names(&self) -> Vec<&'static str> {
+        [self.with_one_copy().map_or_default(|drill| drill.etcd.round_names()), self.pair.round_names()].concat()
+    }
+
+    pub(super) fn report(&self) -> LeadersReport {
+        LeadersReport {
+            with_one_copy: self.with_one_copy().map(EtcdDrill::report),
+            rounds: self.pair.plans.len(),
+            limit: self.options.limits.for_gaps(),
+        }
+    }
+
     pub(super) fn run(&mut self, stage: &Stage) {
-        self.with_one_copy.run(stage);
-        if !self.pair.plans.is_empty() {
-            // Frees the disk space for the labs of the pairs.
-            self.with_one_copy.jobs.clear();
+        if let Labs::Etcd { with_one_copy, .. } = &mut self.labs {
+            with_one_copy.run(stage);
+            if !self.pair.plans.is_empty() {
+                // Frees the disk space for the labs of the pairs.
+                with_one_copy.jobs.clear();
+            }
         }
 
-        let first = 1 + self.with_one_copy.etcd.round_names().len();
+        let first = 1 + self.round_names().len() - self.pair.plans.len();
         let rounds = (first..).zip(self.pair.plans.iter().copied()).collect();
-        stage.schedule(self.with_one_copy.options.jobs, rounds, |(number, plan), job| {
+        stage.schedule(self.options.jobs, rounds, |(number, plan), job| {
             let mut tested = TestedMembers::default();
-            stage.run_turns(number, |step| self.run_turn(stage, plan, &mut tested, step, job));
+            stage.run_turns(number, |step| {
+                let end = self.run_turn(stage, plan, &mut tested, &step, job);
+                end.unwrap_or_else(|error| StepEnd { step, error: Some(error), ..StepEnd::default() })
+            });
             Ok(())
         });
     }
 
+    /// Fails if it cannot create the lab, which ends with the turn.
     fn run_turn(
         &self,
         stage: &Stage,
         plan: &'static PairPlan,
         tested: &mut TestedMembers,
-        step: String,
+        step: &str,
         job: usize,
-    ) -> StepEnd {
-        let (etcd, setup) = match self.create_lab(&step, job, stage.guard) {
-            Ok(lab) => lab,
-            Err(error) => return StepEnd { step, error: Some(error), ..StepEnd::default() },
+    ) -> Result<StepEnd> {
+        let options = self.options.with_name_suffix(&format!("step{step}"));
+        let etcd;
+        let (mut setup, coordinator) = match &self.labs {
+            Labs::Etcd { conditions, .. } => {
+                let (started, cluster) = Etcd::in_private_lab(conditions, plan.copies())?;
+                etcd = Arc::new(started);
+                let setup = Setup::new(options, Executor::direct(cluster), self.launch.clone())?;
+                (setup.on_etcd(&etcd, job)?, LabCoordinator::Etcd(&etcd))
+            }
+            Labs::Server(server) => {
+                (server.create_lab(options, &self.launch, plan.copies(), job)?, LabCoordinator::Server(server))
+            }
         };
-        let end = stage.run_step(&setup, plan.name, step, |context| {
-            let report = round::run(plan, &self.pair, &etcd, tested, context)?;
+        setup.work.subdirectories = setup.service_hosts().iter().map(|host| host.name.clone()).collect();
+        setup.work.subdirectories.push(SHARED_SUBDIRECTORY.into());
+        setup.work.create(stage.guard, &setup.privilege)?;
+
+        let end = stage.run_step(&setup, plan.name, step.to_owned(), |context| {
+            let report = round::run(plan, &self.pair, coordinator, tested, context)?;
             Ok(tested.add_turn(report))
         });
         if end.failed.is_some() {
             stage.keep_work_files(&setup, Some(plan.name));
         }
         setup.work.remove(stage.guard);
-        end
-    }
-
-    /// The lab ends with the result.
-    fn create_lab(&self, step: &str, job: usize, guard: &Guard) -> Result<(Arc<Etcd>, Setup)> {
-        let options = self.with_one_copy.options.with_name_suffix(&format!("step{step}"));
-        let (etcd, cluster) = Etcd::in_private_lab(&self.conditions)?;
-        let etcd = Arc::new(etcd);
-
-        let mut setup = Setup::new(options, Executor::direct(cluster), self.launch.clone())?.on_etcd(&etcd, job)?;
-        setup.work.subdirectories = etcd.service_hosts().iter().map(|host| host.name.clone()).collect();
-        setup.work.subdirectories.push(SHARED_SUBDIRECTORY.into());
-        setup.work.create(guard, &setup.privilege)?;
-        Ok((etcd, setup))
+        Ok(end)
     }
 }

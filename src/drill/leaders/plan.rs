@@ -1,31 +1,50 @@
 //! The rounds of `--leads`. A new round is a row of the table. A new step also needs its arm in `round/steps.rs`.
 
 use derive_more::Display;
-use serde::{Deserialize, Deserializer, de};
+use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_with::SerializeDisplay;
 
+use self::Coordinator::{Etcd, Server};
 use self::Demand::{NoTakeover, Takeover, TakeoverAfterKill};
 use self::Step::{
-    AwaitTakeover, Blip, CutOff, CutOffFromAll, CutOffWithMember, Freeze, Heal, KillEtcd, Outlast, RequireMemberUse,
-    StartEtcd, Thaw, Watch,
+    AddCopy, AwaitTakeover, Blip, CutOff, CutOffFromAll, CutOffWithMember, Forget, Freeze, Heal, Kill, KillCoordinator,
+    Outlast, RequireMemberUse, Start, StartCoordinator, Thaw, Watch,
 };
 use self::Victims::{Both, Leader, Standby};
 
+const ANY: &[Coordinator] = &[Etcd, Server];
+
 #[rustfmt::skip]
 static PLANS: &[PairPlan] = &[
-    row("leader-cut-off",   Leader,  &[CutOffFromAll, AwaitTakeover, Heal],                      Takeover,          "the leader silently loses etcd and the other copy"),
-    row("leader-no-quorum", Leader,  &[CutOffWithMember, AwaitTakeover, RequireMemberUse, Heal], Takeover,          "the leader can reach only one member, which has no quorum"),
-    row("leader-frozen",    Leader,  &[Freeze, AwaitTakeover, Thaw],                             Takeover,          "the leader is frozen until the standby has taken over"),
-    row("standby-cut-off",  Standby, &[CutOff, Outlast(1), Heal],                                TakeoverAfterKill, "the standby loses etcd for longer than its lease"),
-    row("both-alone",       Both,    &[KillEtcd, Outlast(2), StartEtcd],                         TakeoverAfterKill, "etcd is really down for two TTLs and 5s"),
-    row("leader-blips",     Leader,  &[Blip, Watch(2), Heal],                                    NoTakeover,        "every member refuses the leader for 0.2s of every 2.8s"),
+    row("leader-cut-off",   ANY,       Leader,  &[CutOffFromAll, AwaitTakeover, Heal],                                    Takeover,          "the leader silently loses the server and the other copy"),
+    row("leader-no-quorum", &[Etcd],   Leader,  &[CutOffWithMember, AwaitTakeover, RequireMemberUse, Heal],               Takeover,          "the leader can reach only one member, which has no quorum (--etcd)"),
+    row("leader-frozen",    ANY,       Leader,  &[Freeze, AwaitTakeover, Thaw],                                           Takeover,          "the leader is frozen until the standby has taken over"),
+    row("standby-cut-off",  ANY,       Standby, &[CutOff, Outlast(1), Heal],                                              TakeoverAfterKill, "the standby loses the server for longer than the TTL"),
+    row("both-alone",       ANY,       Both,    &[KillCoordinator, Outlast(2), StartCoordinator],                         TakeoverAfterKill, "the server is really down for two TTLs and 5s"),
+    row("leader-blips",     ANY,       Leader,  &[Blip, Watch(2), Heal],                                                  NoTakeover,        "the server refuses the leader for 0.2s of every 2.8s"),
+    row("server-restart",   &[Server], Both,    &[KillCoordinator, StartCoordinator],                                     TakeoverAfterKill, "the server is killed and started at once (--server)"),
+    row("cut-and-restart",  &[Server], Leader,  &[CutOffFromAll, KillCoordinator, StartCoordinator, AwaitTakeover, Heal], Takeover,          "the same, while the leader is cut off (--server)"),
+    row("both-forgotten",   ANY,       Both,    &[Forget],                                                                TakeoverAfterKill, "both copies' open connections go silent for good"),
+    row("leader-restarts",  ANY,       Leader,  &[Kill, Start],                                                           TakeoverAfterKill, "the leader is killed, and starts again at once"),
+    row("three-copies",     ANY,       Standby, &[AddCopy, Kill, Outlast(1), Start],                                      TakeoverAfterKill, "a third copy starts, and the first standby is killed"),
 ];
+
+/// What holds the leader's lock.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Display, Serialize, Deserialize)]
+pub(crate) enum Coordinator {
+    #[default]
+    #[display("etcd")]
+    Etcd,
+    #[display("the server")]
+    Server,
+}
 
 /// A recording has only its name.
 #[derive(Debug, Display, SerializeDisplay)]
 #[display("{name}")]
 pub(crate) struct PairPlan {
     pub(crate) name: &'static str,
+    coordinators: &'static [Coordinator],
     pub(super) victims: Victims,
     pub(super) steps: &'static [Step],
     pub(super) demand: Demand,
@@ -42,20 +61,26 @@ pub(super) enum Victims {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
-    /// The victim silently loses etcd.
+    /// The victim silently loses the coordinator.
     CutOff,
     /// It loses the other copy too.
     CutOffFromAll,
     /// It keeps one member that it uses, and both lose all others.
     CutOffWithMember,
-    /// etcd refuses it briefly, again and again.
+    /// The coordinator refuses it briefly, again and again.
     Blip,
     /// Removes the rules of the steps above.
     Heal,
+    /// The open connections of both copies go silent until the round ends. New ones work.
+    Forget,
     Freeze,
     Thaw,
-    KillEtcd,
-    StartEtcd,
+    Kill,
+    Start,
+    /// Starts a third copy, and waits until it is ready.
+    AddCopy,
+    KillCoordinator,
+    StartCoordinator,
     AwaitTakeover,
     /// Watches for a while, and requires that the victim has used the member that it has kept.
     RequireMemberUse,
@@ -72,18 +97,20 @@ pub(super) enum Demand {
     Takeover,
     /// Only the latter.
     TakeoverAfterKill,
-    /// The failure is too short to cost a lease. drill kills no copy.
+    /// The failure is too short to cost a lease, and drill kills no copy. Another server than etcd may tie the lock to
+    /// a connection, so there a takeover is allowed.
     NoTakeover,
 }
 
 const fn row(
     name: &'static str,
+    coordinators: &'static [Coordinator],
     victims: Victims,
     steps: &'static [Step],
     demand: Demand,
     help: &'static str,
 ) -> PairPlan {
-    PairPlan { name, victims, steps, demand, help }
+    PairPlan { name, coordinators, victims, steps, demand, help }
 }
 
 impl PairPlan {
@@ -95,8 +122,29 @@ impl PairPlan {
         Self::all().find(|plan| plan.name.eq_ignore_ascii_case(name))
     }
 
+    pub(crate) fn applies_to(&self, coordinator: Coordinator) -> bool {
+        self.coordinators.contains(&coordinator)
+    }
+
+    /// The default rounds, in their order.
+    pub(crate) fn all_for(coordinator: Coordinator) -> impl Iterator<Item = &'static Self> {
+        Self::all().filter(move |plan| plan.applies_to(coordinator))
+    }
+
+    pub(super) fn copies(&self) -> u8 {
+        if self.has(AddCopy) { 3 } else { 2 }
+    }
+
+    pub(super) fn has(&self, step: Step) -> bool {
+        self.steps.contains(&step)
+    }
+
+    pub(super) fn restarts_server_at_once(&self) -> bool {
+        self.steps.array_windows().any(|pair| *pair == [KillCoordinator, StartCoordinator])
+    }
+
     pub(super) fn freezes(&self) -> bool {
-        self.steps.contains(&Freeze)
+        self.has(Freeze)
     }
 }
 

@@ -1,52 +1,82 @@
-//! Renders the rounds of `drill --leads`. Each takes two lines of the table, whose strips must stay aligned.
+//! Renders the rounds of `drill --leads`. Each takes one line of the table for each copy, and their strips must stay aligned.
 
 use std::path::Path;
 use std::time::Duration;
 
-use super::plan::PairPlan;
+use super::plan::{Coordinator, PairPlan};
 use crate::drill::etcd::EtcdReport;
+use crate::drill::stage::describe_accepted;
 use crate::record::{CopyReport, PairReport, RoundReport, RunResult, line};
 use crate::render::table;
 
-/// A longer time in which neither strip changes is folded.
+/// A longer time in which no strip changes is folded.
 const MAX_UNCHANGED_SECONDS: usize = 12;
 /// How many seconds stay visible on each side of a fold.
 const FOLD_MARGIN: usize = 2;
 
 pub(crate) struct LeadersReport {
-    pub(crate) with_one_copy: EtcdReport,
+    /// `None` with `--server`.
+    pub(crate) with_one_copy: Option<EtcdReport>,
     /// The number of rounds with two copies.
     pub(crate) rounds: usize,
+    /// That of `--max-gap`.
+    pub(crate) limit: Duration,
 }
 
 impl LeadersReport {
     pub(crate) fn sections(&self, rounds: &[&RoundReport], out: Option<&Path>) -> Vec<String> {
         let (with_one_copy, pairs) = rounds.split_at(rounds.partition_point(|round| round.pair().is_none()));
-        let mut parts = Vec::from_iter(self.with_one_copy.table(with_one_copy));
+        let etcd = self.with_one_copy.as_ref();
+        let mut parts = Vec::from_iter(etcd.and_then(|etcd| etcd.table(with_one_copy)));
         if !pairs.is_empty() {
-            parts.push(table(&self.with_one_copy.describe_cluster(), pairs, self.with_one_copy.limits.for_gaps()));
+            parts.push(table(&etcd.map_or("one server".into(), EtcdReport::describe_cluster), pairs, self.limit));
         }
         parts.extend(EtcdReport::details(rounds, out));
         parts
     }
 
     pub(crate) fn verdict(&self, rows: &[&RoundReport], result: RunResult, accepted: &[&str]) -> String {
-        let has_run = |name: &str| rows.iter().any(|row| row.kind == name);
-        let omitted = PairPlan::all().map(|plan| plan.name).filter(|name| !has_run(name)).collect();
-        self.with_one_copy.verdict(rows, result, accepted, self.rounds, omitted)
+        let omitted = |coordinator| {
+            let names = PairPlan::all_for(coordinator).map(|plan| plan.name);
+            names.filter(|name| !rows.iter().any(|row| row.kind == *name)).collect::<Vec<_>>()
+        };
+        if let Some(etcd) = &self.with_one_copy {
+            return etcd.verdict(rows, result, accepted, self.rounds, omitted(Coordinator::Etcd));
+        }
+
+        let mut verdict = result.text().to_owned();
+        if result == RunResult::Unmet {
+            let unmet = rows.iter().filter(|row| row.fails_drill()).count();
+            verdict = format!("{unmet} of {} rounds did not pass", self.rounds);
+        }
+        verdict.push_str(&describe_accepted(rows, accepted));
+        match &omitted(Coordinator::Server)[..] {
+            [] => verdict,
+            _ if rows.is_empty() => format!("{verdict}; no round was run"),
+            names => format!("{verdict}; not run: {}", names.join(", ")),
+        }
     }
 }
 
-/// The heading, the table and its legend. `limit` is that of `--max-gap`.
+/// The heading, the table and its legend.
 fn table(cluster: &str, rounds: &[&RoundReport], limit: Duration) -> String {
     let mut table = table::new(["FAILURE", "COPY", "EACH SECOND", "RESULT"]);
     let mut ttl = Duration::ZERO;
     for round in rounds {
         let Some(pair) = round.pair() else { continue };
         ttl = ttl.max(Duration::from_secs_f64(pair.ttl_ms / 1e3));
-        let [first, second] = fold(&pair.copies[0].each_second, &pair.copies[1].each_second);
-        table.add_row([round.kind.into(), pair.copies[0].name.clone(), first, line(&round.describe_result())]);
-        table.add_row([describe_member(round), pair.copies[1].name.clone(), second, remarks(pair)]);
+
+        let strips: Vec<_> = pair.copies.iter().map(|copy| &copy.each_second[..]).collect();
+        let mut names = [round.kind.into(), describe_member(round)].into_iter();
+        let mut results = [line(&round.describe_result()), remarks(pair)].into_iter();
+        for (copy, strip) in pair.copies.iter().zip(fold(&strips)) {
+            table.add_row([
+                names.next().unwrap_or_default(),
+                copy.name.clone(),
+                strip,
+                results.next().unwrap_or_default(),
+            ]);
+        }
     }
 
     format!(
@@ -76,15 +106,17 @@ fn describe_restarts(copy: &CopyReport) -> Option<String> {
     }
 }
 
-fn fold(first: &str, second: &str) -> [String; 2] {
-    let columns: Vec<_> = first.chars().zip(second.chars()).map(<[char; 2]>::from).collect();
-    let mut strips = [String::new(), String::new()];
+/// The strips are ASCII, and have the same length.
+fn fold(strips: &[&str]) -> Vec<String> {
+    let column = |second| strips.iter().map(|strip| strip.as_bytes()[second]).collect::<Vec<_>>();
+    let columns: Vec<_> = (0..strips[0].len()).map(column).collect();
+    let mut folded = vec![String::new(); strips.len()];
     for run in columns.chunk_by(PartialEq::eq) {
-        for (strip, symbol) in strips.iter_mut().zip(run[0]) {
-            strip.push_str(&draw_run(symbol, run.len()));
+        for (strip, &symbol) in folded.iter_mut().zip(&run[0]) {
+            strip.push_str(&draw_run(symbol.into(), run.len()));
         }
     }
-    strips
+    folded
 }
 
 fn draw_run(symbol: char, seconds: usize) -> String {
@@ -101,7 +133,7 @@ mod tests {
 
     #[test]
     fn only_seconds_in_which_neither_copy_changes_are_folded() {
-        let strips = fold(&"L".repeat(30), &format!("{}L{}", ".".repeat(20), ".".repeat(9)));
+        let strips = fold(&[&"L".repeat(30), &format!("{}L{}", ".".repeat(20), ".".repeat(9))]);
         assert_eq!(strips, ["LL[16 s]LLLLLLLLLLLL", "..[16 s]..L........."]);
     }
 }

@@ -3,7 +3,7 @@
 //! The judges give the same result for the same evidence. What `--kinds`, `--allow-offline` and `--accept` make of that
 //! result is decided here.
 
-use crate::record::outcome::{Note, Outcome};
+use crate::record::outcome::{NO_CONNECTION, Note, Outcome};
 use crate::record::{RoundReport, RoundResult};
 
 #[derive(Debug, Clone, Default)]
@@ -41,10 +41,11 @@ impl Gate {
 
     fn skips(&self, report: &RoundReport) -> bool {
         let Some(etcd) = &report.etcd else { return false };
-        match etcd.outcome {
+        match &etcd.outcome {
             Outcome::CatchUpUnproven => self.allows_offline,
             // Here a request has waited in vain, so a round that the user has named stays untested.
             Outcome::MissedFirstWrite => self.allows_offline && !self.has_kinds,
+            Outcome::OfPair(conclusion) => conclusion.code == NO_CONNECTION && self.may_skip_forgotten(),
             _ => false,
         }
     }

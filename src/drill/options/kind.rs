@@ -19,11 +19,18 @@ pub(crate) enum DrillKind {
     PowerCycle,
     /// Delay all packets.
     Slow,
+    /// Start the client while the server of --server is dead.
+    StartAlone,
+    /// Kill the server of --server, while its ports accept and close connections like a proxy.
+    DeadBehindProxy,
 }
 
 impl DrillKind {
     pub(crate) const DEFAULT: [Self; 5] =
         [Self::DeadProcess, Self::HungProcess, Self::DeadHost, Self::Forgotten, Self::PowerCycle];
+
+    /// These join the default with `--server`.
+    pub(crate) const ONLY_FOR_SERVER: [Self; 2] = [Self::StartAlone, Self::DeadBehindProxy];
 
     /// The failures of one peer that are not also the name of a fault.
     pub(crate) const COMPOSED: [Self; 2] = [Self::Forgotten, Self::PowerCycle];
@@ -48,6 +55,21 @@ impl DrillKind {
 
     /// Whether a client without a timeout can wait forever under the fault.
     pub(crate) fn can_hang_client(self) -> bool {
-        !matches!(self, Self::DeadProcess | Self::Slow)
+        !self.is_dead_process() && self != Self::Slow
+    }
+
+    /// Whether the peer's process is dead throughout, so that a connection is refused or closed at once.
+    pub(crate) fn is_dead_process(self) -> bool {
+        matches!(self, Self::DeadProcess | Self::StartAlone | Self::DeadBehindProxy)
+    }
+
+    /// A client that starts without its server may wait for it in silence.
+    pub(crate) fn must_be_noticed(self) -> bool {
+        self != Self::StartAlone
+    }
+
+    /// Whether the server of `--server` is really killed or frozen.
+    pub(crate) fn acts_on_server(self) -> bool {
+        self.is_dead_process() || matches!(self, Self::HungProcess | Self::PowerCycle)
     }
 }

@@ -1,9 +1,10 @@
-//! `drill PEER`: runs a client once without a fault and once per failure.
+//! `drill PEER`: runs a client once without a fault and once per failure. `server` runs the same rounds for `--server`.
 
 mod judge;
 mod plan;
 mod report;
 mod round;
+mod server;
 
 use std::time::Duration;
 
@@ -13,8 +14,9 @@ pub(crate) use self::plan::PeerOptions;
 pub(super) use self::plan::Round;
 pub(super) use self::report::PeerReport;
 use self::round::{Shared, resolve_roles};
+pub(crate) use self::server::ServerDrill;
 use crate::drill::service::Setup;
-use crate::drill::stage::Stage;
+use crate::drill::stage::{Stage, StepEnd};
 use crate::recorded_run::{DryRun, DryRunStep, Writes};
 
 pub(crate) struct PeerDrill {
@@ -47,18 +49,24 @@ impl PeerDrill {
         Ok(listing)
     }
 
-    /// Runs the round without a fault, and then `--jobs` of the others at a time.
     pub(super) fn run(&self, stage: &Stage) {
         let shared = &Shared::default();
-        let mut without_fault = self.rounds();
-        let with_faults = without_fault.split_off(1);
-        for batch in [without_fault, with_faults] {
-            stage.schedule(self.setup.options.jobs, batch, |round, _| {
-                let step = round.number.to_string();
-                stage.add(stage.run_step(&self.setup, &round.describe(), step, |context| round.run(context, shared)));
-                Ok(())
-            });
-        }
+        schedule(stage, self.rounds(), |round, _| {
+            let step = round.number.to_string();
+            stage.run_step(&self.setup, &round.describe(), step, |context| round.run(context, shared, None))
+        });
         stage.keep_work_files(&self.setup, None);
+    }
+}
+
+/// Runs the round without a fault, and then `--jobs` of the others at a time. `run` also gets the job's number.
+fn schedule(stage: &Stage, mut rounds: Vec<Round>, run: impl Fn(&Round, usize) -> StepEnd + Sync) {
+    let jobs = rounds[0].options.jobs;
+    let with_faults = rounds.split_off(1);
+    for batch in [rounds, with_faults] {
+        stage.schedule(jobs, batch, |round, job| {
+            stage.add(run(&round, job));
+            Ok(())
+        });
     }
 }

@@ -13,6 +13,8 @@ pub(crate) struct PeerOptions {
     pub(crate) kinds: Vec<DrillKind>,
     /// The delay of `slow` in each direction.
     pub(crate) delay: Duration,
+    /// Whether the peer is the server of `--server`.
+    pub(crate) has_server: bool,
 }
 
 /// One run of the client.
@@ -63,18 +65,21 @@ impl Round<'_> {
         self.options.settle * (1 + u32::from(self.kind.is_some_and(DrillKind::is_healed))) + self.options.down
     }
 
-    /// The fault that the client sees, followed by the one that replaces it after `down`, if any.
+    /// The fault that the client sees, followed by the one that replaces it after `down`, if any. A real
+    /// kill or freeze needs none.
     pub(super) fn faults(&self) -> Vec<FaultRequest> {
         self.kind.map_or_default(|kind| self.faults_of(kind))
     }
 
     /// A fault with the peers of the drill, also in the round without one.
     pub(super) fn example_fault(&self) -> FaultRequest {
-        self.faults_of(self.kind.unwrap_or(self.peer.kinds[0])).swap_remove(0)
+        self.faults_of(self.kind.unwrap_or(self.peer.kinds[0])).into_iter().next().unwrap_or(self.fault(Kind::DeadHost))
     }
 
     fn faults_of(&self, kind: DrillKind) -> Vec<FaultRequest> {
         match kind {
+            DrillKind::StartAlone | DrillKind::DeadBehindProxy => Vec::new(),
+            DrillKind::DeadProcess | DrillKind::HungProcess if self.peer.has_server => Vec::new(),
             DrillKind::DeadProcess => vec![self.fault(Kind::DeadProcess(OpenConnections::Fin))],
             DrillKind::HungProcess => vec![self.fault(Kind::HungProcess(None))],
             DrillKind::DeadHost => vec![self.fault(Kind::DeadHost)],

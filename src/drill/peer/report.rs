@@ -14,6 +14,8 @@ const SAME_EVENT_MS: f64 = 500.0;
 
 pub(crate) struct PeerReport {
     pub(crate) has_gap_limit: bool,
+    /// With `--server`, the client has nothing to fail over to.
+    pub(crate) has_only_server: bool,
 }
 
 impl PeerReport {
@@ -41,8 +43,8 @@ impl PeerReport {
         let failed = rounds.iter().filter(|round| round.fails_drill()).count();
         let verdict = match outcome {
             RunResult::Unmet => format!("{failed} of {faults} rounds with a fault did not pass"),
-            RunResult::Passed => describe_pass(rounds, self.has_gap_limit),
-            RunResult::Broken | RunResult::Interrupted => outcome.text().into(),
+            RunResult::Passed if !self.has_only_server => describe_pass(rounds, self.has_gap_limit),
+            RunResult::Passed | RunResult::Broken | RunResult::Interrupted => outcome.text().into(),
         };
         verdict + &describe_accepted(rounds, accepted)
     }

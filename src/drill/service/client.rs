@@ -8,7 +8,7 @@ use anyhow::Result;
 
 use super::checks::Check;
 use super::exec::ExecWatch;
-use super::log::{Log, message};
+use super::log::{Log, Printed, message};
 use super::messages::Messages;
 use super::process::Launcher;
 use super::requests::Requests;
@@ -87,6 +87,7 @@ impl Client {
     ) -> Result<Self> {
         let mut launcher = Launcher::new(setup, guard, observer);
         launcher.patterns = options.patterns.clone();
+        launcher.observes_checks = setup.etcd.is_none();
         if options.is_inside
             && let Some(selector) = options.selectors.first()
         {
@@ -315,6 +316,16 @@ impl Client {
         Ok(())
     }
 
+    /// Kills the service, and calls `meanwhile` before the next [`poll`](Self::poll) starts it again. Returns the time
+    /// of a sample between those.
+    pub(crate) fn kill(&mut self, meanwhile: impl FnOnce() -> Result<()>) -> Result<Duration> {
+        self.end_with(RunningService::kill)?;
+        meanwhile()?;
+        // Nothing has run that drill could have missed, so this is not a pause.
+        self.last_poll = self.sample()?;
+        Ok(self.last_poll)
+    }
+
     /// Returns whether the commands have had such variables until now.
     pub(crate) fn withdraw_tls_variables(&mut self) -> bool {
         lock(&self.launcher.tls_variables).withdraw()
@@ -334,12 +345,16 @@ impl Client {
 
     /// Ends the client and its requests. The next [`poll`](Self::poll) starts it again, unless it has exited for good.
     pub(crate) fn end(&mut self) -> Result<()> {
+        self.end_with(RunningService::stop)
+    }
+
+    fn end_with(&mut self, end_service: fn(&mut RunningService) -> Result<Option<Printed>>) -> Result<()> {
         self.abandon_requests();
         if let Some(operation) = self.operation.take() {
             self.log().trace.abandon_operation(operation);
         }
         if let Some(service) = &mut self.service
-            && let Some(printed) = service.stop()?
+            && let Some(printed) = end_service(service)?
         {
             self.last_line = printed.last_line;
         }

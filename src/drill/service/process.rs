@@ -87,7 +87,7 @@ impl Launcher {
             namespace: None,
             observer,
             healthy_endpoints: setup.etcd.as_ref().map(|etcd| etcd.endpoints_without(&[])),
-            observes_checks: setup.etcd.is_none(),
+            observes_checks: false,
             tls_variables: Arc::default(),
             container_options: BTreeMap::new(),
         }

@@ -16,7 +16,6 @@ use super::setup::Setup;
 use super::tls_variables::TlsVariables;
 use crate::cleanup::guard::{CleanupAction, Guard};
 use crate::cleanup::service::ServiceId;
-use crate::drill::lab::Etcd;
 use crate::drill::options::scope_of_current_thread;
 use crate::inject::Program;
 use crate::linux::container::launch::{ContainerGroup, Network};
@@ -28,7 +27,9 @@ use crate::linux::thread::lock;
 pub(crate) struct RunningService {
     /// The shell command that starts the service.
     pub(super) command: String,
-    /// `None` without `--etcd`, where the requests share the client's cgroup. The client is then its process group.
+    /// For a server's container, the command that starts it again with its files.
+    command_after_kill: Option<String>,
+    /// `None` in a drill of a peer, where the requests share the client's cgroup. The client is then its process group.
     id: Option<ServiceId>,
     /// The value of `$PLAYDEAD_CONTAINER_OPTIONS` for each party.
     pub(crate) container_options: BTreeMap<Party, String>,
@@ -48,8 +49,13 @@ impl std::error::Error for NotStopped {}
 impl RunningService {
     /// A client that is its process group.
     pub(crate) fn new(command: &str, guard: &Guard) -> Self {
+        Self::of_script(format!("exec {command}"), guard)
+    }
+
+    pub(super) fn of_script(command: String, guard: &Guard) -> Self {
         Self {
-            command: format!("exec {command}"),
+            command,
+            command_after_kill: None,
             id: None,
             container_options: BTreeMap::new(),
             run: None,
@@ -63,7 +69,6 @@ impl RunningService {
     pub(crate) fn create_cgroups(
         &mut self,
         setup: &Setup,
-        etcd: &Etcd,
         network: Option<&Network>,
         mut variables: BTreeMap<String, String>,
     ) -> Result<ServiceId> {
@@ -77,11 +82,14 @@ impl RunningService {
         let id = self.register(ServiceId { cgroup, containers: Some(group.clone()) })?;
         let options = group.create(network)?;
 
-        variables.extend(TlsVariables::new(etcd.tls_variables()).of(&self.command));
+        if let Some(etcd) = &setup.etcd {
+            variables.extend(TlsVariables::new(etcd.tls_variables()).of(&self.command));
+        }
         let for_checks = [options.common, sharing_options(&variables)].concat();
         let for_service = [for_checks.clone(), options.service].concat();
-        if let Some(command) = container.command_with(&for_service)? {
-            self.command = format!("exec {command}");
+        if let Some(commands) = container.commands_with(&for_service, &group.name)? {
+            self.command = format!("exec {}", commands.first);
+            self.command_after_kill = commands.after_kill;
         }
         self.container_options = [(Party::Client, for_service.join(" ")), (Party::Check, for_checks.join(" "))].into();
         Ok(id)
@@ -134,7 +142,9 @@ impl RunningService {
 
     /// Like [`stop`](Self::stop), with SIGKILL.
     pub(crate) fn kill(&mut self) -> Result<Option<Printed>> {
-        self.end(ServiceId::kill)
+        let Some(command) = &self.command_after_kill else { return self.end(ServiceId::kill) };
+        self.command = format!("exec {command}");
+        self.end(ServiceId::kill_processes)
     }
 
     fn end(&mut self, end_processes: fn(&ServiceId) -> Result<()>) -> Result<Option<Printed>> {

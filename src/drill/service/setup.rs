@@ -8,15 +8,17 @@ use anyhow::{Context, Result};
 use super::container::{ContainerService, SHARED_VARIABLE};
 use crate::cleanup::guard::Script;
 use crate::cleanup::work::WorkDirectory;
-use crate::drill::lab::{Etcd, ServiceHost};
+use crate::drill::lab::{Etcd, LabHost, PrivateLab};
 use crate::drill::options::Options;
 use crate::fault::{FlapSchedule, HitCheck};
 use crate::inject::{NetnsSelector, Sockets, apply_flap};
+use crate::linux::container::launch::Network;
 use crate::linux::process::privilege::Privilege;
 use crate::ops::{Executor, Injection, PrepareOptions, Prepared, Subject, TargetSelector};
 
 /// The part of a pair's work directory that both copies use.
 pub(crate) const SHARED_SUBDIRECTORY: &str = "shared";
+pub(super) const JOB_VARIABLE: &str = "PLAYDEAD_JOB";
 
 /// How the user's commands start.
 #[derive(Clone)]
@@ -32,6 +34,8 @@ pub(crate) struct Setup {
     pub(crate) executor: Executor,
     /// The cluster that the commands are told to use.
     pub(crate) etcd: Option<Arc<Etcd>>,
+    /// Where they run, with a private cluster or `--server`.
+    pub(crate) lab: Option<Arc<PrivateLab>>,
     pub(crate) privilege: Privilege,
     pub(crate) container: Option<ContainerService>,
     pub(crate) work: WorkDirectory,
@@ -52,7 +56,7 @@ impl Setup {
         let env = BTreeMap::from([(WorkDirectory::VARIABLE.into(), work.value()), ("PAGER".into(), "cat".into())]);
         let directory = std::env::current_dir().context("cannot read the working directory")?;
         let template = Script { command: String::new(), env, directory, via: None, as_caller: false };
-        Ok(Self { options, executor, etcd: None, privilege, container, work, template })
+        Ok(Self { options, executor, etcd: None, lab: None, privilege, container, work, template })
     }
 
     /// Makes the members the peers. `job` differs between the setups that are in use at the same time.
@@ -65,8 +69,9 @@ impl Setup {
         }
 
         self.template.env.extend(etcd.environment());
-        self.template.env.insert("PLAYDEAD_JOB".into(), job.to_string());
-        if let [first, _second] = etcd.service_hosts() {
+        self.template.env.insert(JOB_VARIABLE.into(), job.to_string());
+        self.lab = etcd.lab().cloned();
+        if let [first, _second, ..] = etcd.lab().map_or(&[][..], |lab| &lab.hosts) {
             // The start script is the same for one copy and for two.
             self.template.env.extend(copy_variables(first, self.work.value(), self.work.value()));
         }
@@ -103,8 +108,18 @@ impl Setup {
         Ok(prepared)
     }
 
-    /// The template for one of two copies.
-    pub(crate) fn template_on(&self, host: &ServiceHost) -> Script {
+    /// Empty outside a private lab.
+    pub(crate) fn service_hosts(&self) -> &[LabHost] {
+        self.lab.as_ref().map_or(&[], |lab| &lab.hosts)
+    }
+
+    /// The network of a single copy. `None` for this host's.
+    pub(crate) fn service_network(&self) -> Option<&Network> {
+        Some(&self.service_hosts().first()?.network)
+    }
+
+    /// The template for one of several copies.
+    pub(crate) fn template_on(&self, host: &LabHost) -> Script {
         let mut script = self.template.clone();
         script.env.extend(copy_variables(host, self.work_of(&host.name), self.work_of(SHARED_SUBDIRECTORY)));
         // An inherited value would be the same for both copies.
@@ -117,7 +132,7 @@ impl Setup {
     }
 }
 
-fn copy_variables(host: &ServiceHost, own_directory: String, shared_directory: String) -> [(String, String); 4] {
+fn copy_variables(host: &LabHost, own_directory: String, shared_directory: String) -> [(String, String); 4] {
     [
         ("PLAYDEAD_COPY".into(), host.name.clone()),
         ("PLAYDEAD_ADDRESS".into(), host.address.to_string()),

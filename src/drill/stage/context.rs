@@ -75,6 +75,18 @@ impl RoundContext<'_> {
         Ok(observer)
     }
 
+    /// The single copy that drill starts, if any. With `--etcd` or `--server`, it gets the cgroups of this thread, so
+    /// call this before preparing a fault or an observer.
+    pub(crate) fn prepare_service(&self, options: &Options) -> Result<Option<RunningService>> {
+        let Some(command) = &options.command else { return Ok(None) };
+        let setup = self.setup;
+        let mut service = RunningService::new(command, self.guard);
+        if setup.etcd.is_some() || setup.lab.is_some() {
+            service.create_cgroups(setup, setup.service_network(), setup.template.env.clone())?;
+        }
+        Ok(Some(service))
+    }
+
     /// The client of a drill with one copy. `options` have no roles.
     pub(crate) fn create_client(
         &self,

@@ -1,13 +1,15 @@
 //! Explains why a service does not work without a fault, if the cause is the way in which drill runs it.
 
+use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Error, anyhow};
 
 use super::context::RoundContext;
-use crate::drill::lab::Etcd;
+use super::execution::Execution;
 use crate::drill::service::{Log, OPTIONS_VARIABLE, OPTIONS_WITHOUT_ENGINE, Setup};
+use crate::error::{Missing, is_of};
 use crate::fault::Proto;
 use crate::linux::netns::NetNs;
 use crate::linux::process::environment;
@@ -20,6 +22,7 @@ const OPTION_CONFLICT_SIGNS: [&str; 4] =
     ["conflicting options", "option conflicts with", "--no-healthcheck conflicts", "cannot specify both"];
 const NO_ROUTE_SIGNS: [&str; 4] =
     ["network is unreachable", "failure in name resolution", "could not resolve host", "eai_again"];
+const ROOT_SIGNS: [&str; 2] = ["run as root", "\"root\" execution"];
 /// How shells and runtimes report a missing program, library or variable.
 const LOST_ENVIRONMENT_SIGNS: [&str; 10] = [
     ": not found",
@@ -40,16 +43,27 @@ pub(crate) struct Symptoms<'a> {
     pub(crate) had_container_outside: bool,
 }
 
+impl Execution<'_> {
+    /// Explains an error of the round without a fault.
+    pub(crate) fn explain(&self, error: Error) -> Error {
+        if self.context.cancel.is_cancelled() || is_of::<Missing>(&error) {
+            return error;
+        }
+        let symptoms = Symptoms { log: &self.client.log(), had_container_outside: self.client.had_container_outside() };
+        symptoms.explain(self.context, format!("{error:#}"))
+    }
+}
+
 impl Symptoms<'_> {
     /// Adds the service's last line and the likely cause to `problem`.
-    pub(crate) fn explain(&self, context: &RoundContext, etcd: &Etcd, problem: String) -> Error {
+    pub(crate) fn explain(&self, context: &RoundContext, problem: String) -> Error {
         let mut text = problem;
         if let Some(line) = self.log.last_messages().pop()
             && !text.contains(&line)
         {
             text = format!("{text}; the service's last line: {line}");
         }
-        if let Some(cause) = self.diagnose(context.setup, etcd, &text) {
+        if let Some(cause) = self.diagnose(context.setup, &text) {
             text = format!("{text}; {cause}");
         }
         if !context.record.is_saved() {
@@ -59,7 +73,7 @@ impl Symptoms<'_> {
     }
 
     /// `error` has the last output of the service and its request.
-    fn diagnose(&self, setup: &Setup, etcd: &Etcd, error: &str) -> Option<String> {
+    pub(super) fn diagnose(&self, setup: &Setup, error: &str) -> Option<String> {
         let messages = self.log.last_messages().join("\n");
         let output = format!("{error}\n{messages}").to_lowercase();
         let shows = |signs: &[&str]| signs.iter().any(|sign| output.contains(sign));
@@ -82,8 +96,8 @@ impl Symptoms<'_> {
                  `docker run ${OPTIONS_VARIABLE} ...` in the script"
             ));
         }
-        if etcd.is_private() {
-            if let Some(advice) = self.advise_on_host_port(etcd) {
+        if setup.lab.is_some() {
+            if let Some(advice) = self.advise_on_host_port(setup) {
                 return Some(advice);
             }
             if shows(&NO_ROUTE_SIGNS) {
@@ -94,21 +108,30 @@ impl Symptoms<'_> {
                 );
             }
         }
+        if shows(&ROOT_SIGNS) && setup.privilege.user().is_none() {
+            return Some("to run the commands as another user, add --user nobody".into());
+        }
         if shows(&LOST_ENVIRONMENT_SIGNS) && has_lost_environment(setup) {
             return Some("sudo has reset your PATH and variables; to keep them, run playdead without sudo".into());
         }
         None
     }
 
-    fn advise_on_host_port(&self, etcd: &Etcd) -> Option<String> {
-        let lab_ports = Snapshot::of(&NetNs::named(&etcd.service_network()?.netns).ok()?).listening_ports().ok()?;
+    fn advise_on_host_port(&self, setup: &Setup) -> Option<String> {
+        let lab_ports = Snapshot::of(&NetNs::named(&setup.service_network()?.netns).ok()?).listening_ports().ok()?;
         let host_ports = Snapshot::of(&NetNs::current().ok()?).listening_ports().ok()?;
+        let server_ports = server_ports(setup).unwrap_or_default();
         for endpoint in self.unanswered_endpoints() {
             let port = endpoint.port();
             if lab_ports.contains(&port) {
                 continue;
             }
-            if etcd.client_ports().contains(&port) {
+            if server_ports.contains(&port) {
+                return Some(format!(
+                    "the service dialled {endpoint}, but the server is at server:{port} ($PLAYDEAD_SERVER)"
+                ));
+            }
+            if setup.etcd.as_ref().is_some_and(|etcd| etcd.client_ports().contains(&port)) {
                 return Some(format!("the service dialled {endpoint}, but the members are in $ETCD_ENDPOINTS"));
             }
             if host_ports.contains(&port) {
@@ -127,6 +150,11 @@ impl Symptoms<'_> {
         contacts.retain(|contact| contact.proto == Proto::Tcp && !sockets.has_accepted(contact.endpoint));
         contacts.into_iter().map(|contact| contact.endpoint).collect()
     }
+}
+
+/// `None` without `--server`.
+fn server_ports(setup: &Setup) -> Option<HashSet<u16>> {
+    Snapshot::of(&setup.lab.as_ref()?.server_host().namespace().ok()?).listening_ports().ok()
 }
 
 /// Whether the commands run as a user who has typed sudo.

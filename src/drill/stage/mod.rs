@@ -11,6 +11,7 @@ mod diagnosis;
 mod execution;
 mod follow;
 mod schedule;
+mod server;
 mod steps;
 
 pub(super) use self::accepted::describe_accepted;

@@ -85,6 +85,7 @@ impl Case {
             heal_completed: kind.is_healed().then_some(ms(12_000)),
             end: ms(END),
             evidence: FaultEvidence::with_witness(Some([3, 1])),
+            is_real: false,
             missed_error: None,
             server_ports: [7000].into(),
         };

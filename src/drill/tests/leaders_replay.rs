@@ -6,7 +6,7 @@ use expect_test::expect_file;
 
 use super::recordings::{DRILLS, load};
 use crate::drill::etcd::{ClusterSummary, EtcdOptions, EtcdReport};
-use crate::drill::leaders::{LeadersReport, PairPlan, PairRecording};
+use crate::drill::leaders::{Coordinator, LeadersReport, PairPlan, PairRecording};
 use crate::drill::options::Limits;
 use crate::drill::report::Report;
 
@@ -16,7 +16,11 @@ fn replay(drill: &str, problems: &str) {
     let reports: Vec<_> = recordings.iter().map(|(_, recording)| recording.judge()).collect();
     let mut rounds: Vec<_> = reports.iter().map(|report| report.kind).collect();
     rounds.dedup();
-    assert_eq!(rounds, PairPlan::all().map(|plan| plan.name).collect::<Vec<_>>(), "{drill} lacks a round");
+    assert_eq!(
+        rounds,
+        PairPlan::all_for(Coordinator::Etcd).map(|plan| plan.name).collect::<Vec<_>>(),
+        "{drill} lacks a round"
+    );
 
     let mut found = Vec::new();
     for report in reports.iter().filter(|report| report.fails_drill()) {
@@ -27,7 +31,11 @@ fn replay(drill: &str, problems: &str) {
     let cluster = ClusterSummary { version: Some("3.5".into()), members: Vec::new() };
     let limits = Limits { gap: Some(Duration::from_secs(15)), ..Limits::default() };
     let with_one_copy = EtcdReport { cluster, options: EtcdOptions::default(), limits };
-    let report = Report::Leaders(LeadersReport { with_one_copy, rounds: rounds.len() });
+    let report = Report::Leaders(LeadersReport {
+        with_one_copy: Some(with_one_copy),
+        rounds: rounds.len(),
+        limit: limits.for_gaps(),
+    });
     let sections = report.sections(&Vec::from_iter(&reports), None);
     expect_file![format!("{DRILLS}/pair-{drill}.txt")].assert_eq(&sections.join("\n"));
     assert_eq!(found.join(" "), problems, "{drill}");
@@ -51,6 +59,9 @@ fn each_round_fails_for_a_defect_of_the_example_agent() {
     replay("waits-with-expired-lease", "standby-cut-off:no-leader");
     replay("leads-after-outage", "leader-no-quorum:two-leaders both-alone:two-leaders");
     replay("postpones-renewal", "leader-blips:needless-takeover");
+    replay("waits-without-timeout", "both-forgotten:no-leader");
+    replay("trusts-old-lock", "leader-restarts:two-leaders");
+    replay("trusts-predecessor", "three-copies:two-leaders");
     replay(
         "never-takes-over",
         "leader-cut-off:no-leader leader-no-quorum:no-leader leader-frozen:no-leader \

@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use crate::record::RoundResult::{self, Failed, Passed, Skipped, Untested};
 
+/// The code of a `both-forgotten` whose copies keep no connection. That round is skipped unless the user has named it.
+pub(crate) const NO_CONNECTION: &str = "no-connection";
+
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Conclusion {
     pub(crate) result: RoundResult,
@@ -39,6 +42,12 @@ pub(crate) fn untested_by_client(code: &'static str, summary: impl Into<String>)
 
 pub(super) fn skipped(code: &'static str, summary: impl Into<String>) -> Conclusion {
     Conclusion { result: Skipped, ..untested(code, summary) }
+}
+
+/// The server of `--server` has died unasked, or has not come back.
+pub(crate) fn server_down(problem: &str) -> Conclusion {
+    let hint = "the server must stay up, and start again with the files that SIGKILL has left; --out DIR saves its log";
+    untested("server-down", "the server was down").reason(problem).hint(hint)
 }
 
 impl Conclusion {

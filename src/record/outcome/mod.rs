@@ -10,7 +10,9 @@ use derive_more::Display;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_with::SerializeDisplay;
 
-pub(crate) use self::conclusion::{Conclusion, failed, nonzero_seconds, passed, seconds, untested, untested_by_client};
+pub(crate) use self::conclusion::{
+    Conclusion, NO_CONNECTION, failed, nonzero_seconds, passed, seconds, server_down, untested, untested_by_client,
+};
 use super::RoundResult;
 
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -6,29 +6,24 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use anyhow::{Result, bail};
-use nix::unistd::geteuid;
+use anyhow::Result;
 
+use super::lab::{find_container, launch, prepare_for_labs, repeat_as_root};
 use super::run_and_report;
-use crate::cleanup::work::WorkDirectory;
 use crate::cli::args::{DrillArgs, TlsArgs};
 use crate::cli::commands::run::dry_run::{self, Heading};
 use crate::cli::commands::run::{cancel_on_signals, shell_command};
 use crate::cli::selection::Selection;
-use crate::cli::{child, out, privileges, sudo_drill};
+use crate::cli::{child, privileges};
 use crate::cluster::{Cluster, TlsFiles};
 use crate::drill::{
-    ContainerCommand, DRILL_NAME, Drill, EngineName, Etcd, EtcdDrill, EtcdOptions, Judge, Launch, LeadersDrill,
-    Options, PairOptions, Placement, Plan, RequestNamespace, check_space_for_labs,
+    ContainerCommand, DRILL_NAME, Drill, EngineName, Etcd, EtcdDrill, EtcdOptions, Labs, LeadersDrill, Options,
+    PairOptions, RequestNamespace, check_space_for_labs, service_node,
 };
 use crate::error::Usage;
 use crate::fault::ProgramScope;
 use crate::id::ProcessId;
 use crate::inject::NetnsSelector;
-use crate::lab;
-use crate::linux::process::privilege::Privilege;
-use crate::linux::remedy;
-use crate::linux::rights::{Capability, Rights, has_no_new_privs};
 use crate::ops::{Credentials, Executor, TargetSelector, Targets};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,10 +39,10 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut options: Options,
     args.lab.check()?;
     let plans = args.plans(source == Source::PrivateLab)?;
     let pair = args.pair_options(shell_command(&args.command)?)?;
-    let container = find_container(args, &options, source, &plans)?;
+    let container = find_container(args, &options, source == Source::PrivateLab, !plans.is_empty())?;
     let conditions = args.lab_conditions();
     if source == Source::PrivateLab {
-        options.selectors.push(TargetSelector::Node(conditions.service_node()));
+        options.selectors.push(TargetSelector::Node(service_node(args.copy_hosts())));
     }
     place_service(&mut options)?;
     let etcd = EtcdOptions { plans, always: args.always.clone(), when_alone: args.when_alone.clone() };
@@ -60,39 +55,28 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut options: Options,
     }
 
     if let Some(purpose) = need_for_root(args, &options, source, container.as_ref())
-        && !Rights::read()?.has(Capability::SysAdmin)
+        && let Some(code) = repeat_as_root("--etcd", purpose)?
     {
-        if !geteuid().is_root() && !has_no_new_privs() {
-            return sudo_drill::run_as_root(purpose);
-        }
-        let needed = remedy::requirement(Capability::SysAdmin);
-        bail!(remedy::denied(format!("--etcd needs {needed} for {purpose}"), Capability::SysAdmin));
+        return Ok(code);
     }
-
-    let mut launch = Launch { privilege, container: None };
-    if let Some(container) = container {
-        // Root's Podman needs its capabilities, and access to root's Docker is worth as much.
-        if launch.privilege.user().is_none() && geteuid().is_root() {
-            launch.privilege = Privilege::Kept;
-        }
-        launch.container = Some(container.connect(launch.privilege.user())?);
-    }
-    if options.jobs > 1 && !args.lab.forward.is_empty() {
-        out::note("all jobs share the servers of --forward; use $PLAYDEAD_JOB to give each its own database");
-    }
+    let launch = launch(privilege, container)?;
 
     // A signal must not end this process before it has removed the lab.
     let cancel = cancel_on_signals()?;
     let mut version = None;
     if source == Source::PrivateLab {
-        out::notes(&lab::remove_abandoned(WorkDirectory::of_command));
+        prepare_for_labs(args);
         version = conditions.etcd_version()?;
         check_space_for_labs(options.jobs.min(etcd.plans.len().max(pair_rounds.len())))?;
     }
     let with_one_copy =
         EtcdDrill::new(options, etcd, &launch, version, |options| connect(selection, args, options, source))?;
     let drill = match pair {
-        Some(pair) => Drill::Leaders(LeadersDrill { with_one_copy, pair, conditions, launch }),
+        Some(pair) => {
+            let options = with_one_copy.options.clone();
+            let labs = Labs::Etcd { conditions, with_one_copy: Box::new(with_one_copy) };
+            Drill::Leaders(LeadersDrill { options, pair, launch, labs })
+        }
         None => Drill::Etcd(with_one_copy),
     };
     run_and_report(drill, args, &cancel, json)
@@ -110,25 +94,6 @@ fn check(options: &Options, etcd: &EtcdOptions) -> Result<(), String> {
         return Err("--always and --when-alone run only in the rounds with one copy; add --request".into());
     }
     Ok(())
-}
-
-fn find_container(
-    args: &DrillArgs,
-    options: &Options,
-    source: Source,
-    plans: &[&Plan],
-) -> Result<Option<ContainerCommand>> {
-    let command: Vec<_> = args.command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    let placement = Placement {
-        has_private_lab: source == Source::PrivateLab,
-        has_target: !options.selectors.is_empty(),
-        jobs: options.jobs,
-        copies: if args.pair.leads.is_some() { 2 } else { 1 },
-        is_judged_by_stream: !plans.is_empty()
-            && matches!(options.judge, None | Some(Judge::Lines))
-            && options.patterns.ok.is_none(),
-    };
-    ContainerCommand::find(&command, args.engine, placement)
 }
 
 /// The part of this drill that a root session cannot provide, if any.
@@ -157,8 +122,9 @@ fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, options: &Optio
         (None, false) => Source::PrivateLab,
     };
 
+    let forward = (!args.own_server.forward.is_empty()).then_some("--forward");
     if source != Source::PrivateLab
-        && let Some(option) = args.lab.first_given()
+        && let Some(option) = forward.or(args.lab.first_given())
     {
         return Err(Usage(format!("{option} applies only to the private cluster, not to a URL or --nodes")));
     }
@@ -210,7 +176,7 @@ fn place_service(options: &mut Options) -> Result<(), Usage> {
 fn connect(selection: &Selection, args: &DrillArgs, options: &Options, source: Source) -> Result<(Etcd, Executor)> {
     let cluster = &selection.cluster;
     let (mut etcd, cluster) = match source {
-        Source::PrivateLab => Etcd::in_private_lab(&args.lab_conditions())?,
+        Source::PrivateLab => Etcd::in_private_lab(&args.lab_conditions(), args.copy_hosts())?,
         Source::Url(contact) => (Etcd::at_url(contact, &request_namespace(cluster, options)?)?, Arc::clone(cluster)),
         Source::Nodes => {
             // etcdctl's variables alone may describe another cluster than the nodes.

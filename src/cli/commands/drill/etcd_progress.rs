@@ -42,11 +42,8 @@ impl JobProgress {
 
 impl EtcdProgress {
     pub(super) fn new(drill: &Drill) -> Option<Self> {
-        let (drill, pair_rounds) = match drill {
-            Drill::Peer(_) => return None,
-            Drill::Etcd(drill) => (drill, 0),
-            Drill::Leaders(drill) => (&drill.with_one_copy, drill.pair.plans.len()),
-        };
+        let pair_rounds = if let Drill::Leaders(drill) = drill { drill.pair.plans.len() } else { 0 };
+        let drill = drill.etcd()?;
         let options = &drill.options;
         Some(Self {
             jobs: drill.plans_by_job().map(JobProgress::new).collect(),

@@ -2,8 +2,10 @@
 
 mod etcd;
 mod etcd_progress;
+mod lab;
 mod options;
 mod peer;
+mod server;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -26,6 +28,9 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
     let options = options::common(selection, args)?;
     if args.etcd.is_some() {
         return etcd::run(selection, args, options, json);
+    }
+    if let Some(command) = &args.own_server.server {
+        return server::run(selection, args, command, options, json);
     }
     peer::run(selection, args, options, json)
 }

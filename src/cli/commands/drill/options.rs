@@ -22,15 +22,20 @@ const ETCD_SETTLE: Duration = Duration::from_secs(2);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) fn common(selection: &Selection, args: &DrillArgs) -> Result<Options> {
+    args.check()?;
     child::check_program(&args.command)?;
     let has_etcd = args.etcd.is_some();
-    let kinds = if has_etcd { Vec::new() } else { args.peer_kinds()? };
+    let kinds = if args.has_peer_rounds() { args.peer_kinds()? } else { Vec::new() };
     if args.delay.is_some() && !kinds.contains(&DrillKind::Slow) {
         bail!(Usage("--delay applies only to slow; add slow to --kinds".into()));
     }
 
     let request = args.fault_request();
-    let selectors = if has_etcd { selection.selectors.clone() } else { selection.fault_selectors(&request.peers)? };
+    let selectors = if request.peers.is_empty() {
+        selection.selectors.clone()
+    } else {
+        selection.fault_selectors(&request.peers)?
+    };
     let (limits, down) = limits_and_down(args);
     Ok(Options {
         command: (!args.command.is_empty()).then(|| shell_command(&args.command)).transpose()?,
@@ -71,7 +76,7 @@ fn limits_and_down(args: &DrillArgs) -> (Limits, Duration) {
         allows_offline: args.allow_offline,
         is_strict: args.strict,
     };
-    if args.etcd.is_some() {
+    if !args.has_peer_rounds() {
         let limit = args.max_gap.unwrap_or(limits.notice);
         limits.gap = Some(limit);
         limits.notice = args.notice_within.unwrap_or(limit);
@@ -79,7 +84,7 @@ fn limits_and_down(args: &DrillArgs) -> (Limits, Duration) {
     }
 
     let mut default_down = limits.notice.max(limits.gap.unwrap_or_default()) + DOWN_BEYOND_LIMIT;
-    if args.etcd.is_none() {
+    if args.has_peer_rounds() {
         default_down = default_down.max(MIN_DEFAULT_DOWN);
     }
     let down = args.down.unwrap_or(default_down);

@@ -18,8 +18,16 @@ use crate::session::sudo;
 
 const DEFAULT_DELAY: Duration = Duration::from_millis(500);
 
+pub(super) fn peer_options(args: &DrillArgs) -> Result<PeerOptions> {
+    Ok(PeerOptions {
+        kinds: args.peer_kinds()?,
+        delay: args.delay.unwrap_or(DEFAULT_DELAY),
+        has_server: args.has_server(),
+    })
+}
+
 pub(super) fn run(selection: &Selection, args: &DrillArgs, options: Options, json: bool) -> Result<ExitCode> {
-    let peer = PeerOptions { kinds: args.peer_kinds()?, delay: args.delay.unwrap_or(DEFAULT_DELAY) };
+    let peer = peer_options(args)?;
     peer.check(&options, &selection.cluster).map_err(Usage)?;
     let privilege = child::privilege(args.user.as_deref(), args.privileged)?;
     let cluster = &selection.cluster;

@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Error, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail};
 
 use super::{MAX_ATTEMPTS, State};
 use crate::drill::etcd::EtcdOptions;
-use crate::drill::lab::{Etcd, History};
-use crate::drill::service::{Check, Client, Messages, Overlap, RunningService, WatchedService};
-use crate::drill::stage::{Execution, RoundContext, Symptoms};
+use crate::drill::lab::History;
+use crate::drill::service::{Check, Client, Messages, Overlap, WatchedService};
+use crate::drill::stage::{Execution, RoundContext};
 use crate::error;
 use crate::fault::Kind;
 use crate::record::outcome::CheckKind;
@@ -21,12 +21,9 @@ const EMPTY_REVISION: i64 = 1;
 
 impl State<'_> {
     pub(super) fn start_client(&self, context: &RoundContext) -> Result<Client> {
-        let &RoundContext { setup, guard, .. } = context;
+        let setup = context.setup;
         let options = &setup.options;
-        let mut service = options.command.as_ref().map(|command| RunningService::new(command, guard));
-        if let Some(service) = &mut service {
-            service.create_cgroups(setup, self.etcd, self.etcd.service_network(), setup.template.env.clone())?;
-        }
+        let service = context.prepare_service(options)?;
         let faults = context.resolve(options.on_targets(options.fault(Kind::DeadHost)))?;
         let mut client = context.create_client(options, options.judge, service, faults)?;
         client.log().messages = Some(Messages::default());
@@ -54,7 +51,7 @@ impl State<'_> {
     }
 
     pub(super) fn without_fault(&mut self, mut execution: Execution) -> Result<RoundReport> {
-        let mut report = self.observe(&mut execution).map_err(|error| execution.explain(self.etcd, error));
+        let mut report = self.observe(&mut execution).map_err(|error| execution.explain(error));
         // A script that discards its errors hides that its flags conflict with the variables.
         if let Err(first) = &report
             && !execution.context.cancel.is_cancelled()
@@ -124,15 +121,6 @@ impl State<'_> {
 }
 
 impl Execution<'_> {
-    fn explain(&self, etcd: &Etcd, error: Error) -> Error {
-        if self.context.cancel.is_cancelled() || error::is_of::<error::Missing>(&error) {
-            return error;
-        }
-
-        let symptoms = Symptoms { log: &self.client.log(), had_container_outside: self.client.had_container_outside() };
-        symptoms.explain(self.context, etcd, format!("{error:#}"))
-    }
-
     /// Whether the service is still running and has had errors as well as successes.
     fn has_stray_error(&self) -> bool {
         let log = self.client.log();

@@ -1,6 +1,7 @@
 //! The judge of the rounds with two copies. Its only evidence about the service is the answers of `--leads`, so it uses
 //! nothing of the other judges. It has no clock and does no I/O.
 
+mod hints;
 mod recording;
 mod rules;
 mod slow_checks;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 pub(crate) use self::recording::PairRecording;
 use self::recording::RESUME_GRACE;
-pub(super) use self::recording::{Answer, Check, CopyRecording, IsolatedMember, MIN_TERM, NotReady, Span, other};
+pub(super) use self::recording::{Answer, Check, CopyRecording, IsolatedMember, MIN_TERM, NotReady, Span};
 use crate::fault::time::ms;
 use crate::record::outcome::Note;
 use crate::record::{CopyReport, EtcdRound, MemberRoles, PairReport, RoundReport};
@@ -57,9 +58,9 @@ impl PairRecording {
         report.with_outcome(self.outcome())
     }
 
-    /// From the start of the failure until the standby led, unless that follows the kill.
+    /// From the start of the failure until another copy led, unless that follows the kill.
     fn takeover(&self) -> Option<Duration> {
-        let first = *self.times_as_leader(other(self.leader)).first()?;
+        let first = self.others(self.leader).flat_map(|copy| self.times_as_leader(copy)).min()?;
         (first < self.kill.start).then(|| first.saturating_sub(self.fault.start))
     }
 

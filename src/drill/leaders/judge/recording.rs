@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::drill::leaders::plan::{Demand, PairPlan, Victims};
+use crate::drill::leaders::plan::{Coordinator, Demand, PairPlan, Victims};
 
 /// A frozen leader cannot know that its lease has expired, so it gets this long to notice.
 pub(super) const RESUME_GRACE: Duration = Duration::from_secs(5);
@@ -23,14 +23,18 @@ const NEVER: Duration = Duration::MAX;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct PairRecording {
     pub(crate) failure: &'static PairPlan,
+    pub(crate) coordinator: Coordinator,
     pub(crate) ttl: Duration,
     /// How much longer than the TTL there may be no leader.
     pub(crate) limit: Duration,
-    pub(crate) copies: [CopyRecording; 2],
-    /// The copy that led when the failure began.
+    /// Only `three-copies` has more than two.
+    pub(crate) copies: Vec<CopyRecording>,
+    /// The copy that led when the failure began. It is one of the first two.
     pub(crate) leader: usize,
-    /// In `both-alone`, it ends when etcd has a quorum again.
+    /// It ends with the last step of the plan. In `both-forgotten`, it is only the moment of the loss.
     pub(crate) fault: Span,
+    /// When the coordinator was up again, if the round has killed it.
+    pub(crate) restarted: Option<Duration>,
     /// The member that `leader-no-quorum` has cut off.
     pub(crate) isolated: Option<IsolatedMember>,
     /// Whether no program met the failure's rules, or the leader did not use the isolated member.
@@ -42,6 +46,8 @@ pub(crate) struct PairRecording {
     pub(crate) not_ready: Option<NotReady>,
     /// The state of the cluster, if it has not recovered from a restart or was unhealthy at the end.
     pub(crate) unhealthy_cluster: Option<String>,
+    /// How the server has died unasked, or has failed to start again. The round ends there.
+    pub(crate) server_problem: Option<String>,
     /// The longest time in which drill could neither start nor end a check.
     pub(crate) longest_pause: Duration,
     /// Whether all steps of the round have run.
@@ -205,49 +211,66 @@ fn encloses(outer: &[Check], inner: &[Check]) -> bool {
     inner.iter().any(|check| between.contains(check.span))
 }
 
-pub(crate) fn other(copy: usize) -> usize {
-    1 - copy
+fn overlaps(first: &CopyRecording, second: &CopyRecording) -> Vec<Span> {
+    let second_runs = second.yes_runs();
+    let mut overlaps = Vec::new();
+    for first in first.yes_runs() {
+        for &second in &second_runs {
+            if encloses(first, second) || encloses(second, first) {
+                let start = span_of(first).start.max(span_of(second).start);
+                let end = span_of(first).end.min(span_of(second).end);
+                overlaps.push(Span { start, end });
+            }
+        }
+    }
+    overlaps
 }
 
 impl PairRecording {
-    /// The times in which both copies have certainly led, in order.
+    /// The times in which several copies have certainly led, in order.
     pub(crate) fn two_leader_spans(&self) -> Vec<Span> {
-        let second_runs = self.copies[1].yes_runs();
-        let mut overlaps = Vec::new();
-        for first in self.copies[0].yes_runs() {
-            for &second in &second_runs {
-                if encloses(first, second) || encloses(second, first) {
-                    let start = span_of(first).start.max(span_of(second).start);
-                    let end = span_of(first).end.min(span_of(second).end);
-                    overlaps.push(Span { start, end });
-                }
+        let mut spans = Vec::new();
+        for (index, first) in self.copies.iter().enumerate() {
+            spans.extend(self.copies[index + 1..].iter().flat_map(|second| overlaps(first, second)));
+        }
+        spans.sort_by_key(|span| span.start);
+
+        let mut merged: Vec<Span> = Vec::new();
+        for span in spans {
+            match merged.last_mut() {
+                Some(last) if last.overlaps(span) => last.end = last.end.max(span.end),
+                _ => merged.push(span),
             }
         }
-        overlaps
+        merged
+    }
+
+    /// The other one of the first two copies.
+    pub(crate) fn standby(&self) -> usize {
+        1 - self.leader
+    }
+
+    pub(super) fn others(&self, copy: usize) -> impl Iterator<Item = usize> {
+        (0..self.copies.len()).filter(move |other| *other != copy)
     }
 
     pub(crate) fn has_fault_begun(&self) -> bool {
         self.fault.start <= self.end
     }
 
-    pub(crate) fn both_lead_at(&self, time: Duration) -> bool {
-        self.copies.iter().all(|copy| copy.leads_at(time))
-    }
-
-    /// The copy that leads at `time`, if the other does not.
-    pub(crate) fn sole_leader_at(&self, time: Duration) -> Option<usize> {
-        (0..2).find(|&copy| self.copies[copy].leads_at(time) && !self.copies[other(copy)].leads_at(time))
+    pub(crate) fn leaders_at(&self, time: Duration) -> Vec<usize> {
+        (0..self.copies.len()).filter(|copy| self.copies[*copy].leads_at(time)).collect()
     }
 
     /// The copy that the steps act on.
     pub(crate) fn victim(&self) -> usize {
-        if self.failure.victims == Victims::Standby { other(self.leader) } else { self.leader }
+        if self.failure.victims == Victims::Standby { self.standby() } else { self.leader }
     }
 
     pub(super) fn copies_losing_lease(&self) -> Vec<usize> {
         match self.failure.victims {
             _ if self.failure.demand == Demand::NoTakeover => Vec::new(),
-            Victims::Both => vec![self.leader, other(self.leader)],
+            Victims::Both => vec![self.leader, self.standby()],
             Victims::Leader | Victims::Standby => vec![self.victim()],
         }
     }
@@ -269,9 +292,9 @@ impl PairRecording {
         spans.into_iter().map(|span| span.end).collect()
     }
 
-    /// The same for both copies, in order.
+    /// The same for all copies, in order.
     fn times_with_leader(&self) -> Vec<Duration> {
-        let mut times = [self.times_as_leader(0), self.times_as_leader(1)].concat();
+        let mut times: Vec<_> = (0..self.copies.len()).flat_map(|copy| self.times_as_leader(copy)).collect();
         times.sort();
         times
     }
@@ -284,7 +307,10 @@ impl PairRecording {
     /// The times without such a leader. Each begins with a yes, or with the cut, freeze, kill or return of the quorum.
     /// The last one is still open.
     pub(crate) fn gaps(&self) -> Vec<Span> {
-        let first = if self.failure.victims == Victims::Both { self.fault.end } else { self.fault.start };
+        let first = match self.failure.victims {
+            Victims::Both => self.fault.end,
+            Victims::Leader | Victims::Standby => self.restarted.unwrap_or(self.fault.start),
+        };
         let mut bounds = self.times_with_leader();
         bounds.extend([first, self.kill.start, self.end]);
         bounds.retain(|time| (first..=self.end).contains(time));
@@ -299,7 +325,7 @@ impl PairRecording {
     /// Whether the open gap has failed the round. A term that has just begun may still end that gap in time.
     pub(crate) fn is_leader_overdue(&self) -> bool {
         let now = Span { start: self.end, end: self.end };
-        let has_candidate = (0..2).any(|copy| self.copies[copy].leads_at(self.end) && !self.is_cut_off(copy, now));
+        let has_candidate = self.leaders_at(self.end).into_iter().any(|copy| !self.is_cut_off(copy, now));
         !has_candidate && self.gaps().last().is_some_and(|gap| gap.length() > self.gap_limit())
     }
 }

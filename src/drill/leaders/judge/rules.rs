@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
-use super::recording::{Answer, CopyRecording, MIN_TERM, NotReady, PairRecording, Span, other};
-use crate::drill::leaders::plan::{Demand, Step};
+use super::recording::{NotReady, PairRecording};
+use crate::drill::leaders::plan::{Coordinator, Demand, Step};
 use crate::record::outcome::{
-    Conclusion, Outcome, failed, nonzero_seconds, passed, seconds, untested, untested_by_client,
+    Conclusion, NO_CONNECTION, Outcome, failed, nonzero_seconds, passed, seconds, server_down, untested,
+    untested_by_client,
 };
 
 /// A longer pause of drill could hide two leaders.
@@ -27,39 +28,33 @@ impl PairRecording {
         let overlaps = self.two_leader_spans();
         let start = overlaps.first()?.start;
         let length = nonzero_seconds(overlaps.iter().map(|overlap| overlap.length()).sum());
-        let hint = if start >= self.kill.end {
-            "after waiting for the lock, check that the copy's key still exists; if --leads reads a marker file, \
-             remove that file in the start script"
-        } else if start < self.fault.end.min(self.kill.start) {
-            "stop leading before the lease can expire; use a local timer, because etcd may not answer"
-        } else if start < self.kill.start && self.failure.freezes() {
-            "stop leading as soon as the TTL has passed or a renewal reports that the lease is gone"
-        } else {
-            "lead only after a campaign has succeeded, and only while the lease is valid"
-        };
-        let reason = format!("both copies led for {length}, starting {}", self.moment(start));
-        Some(failed("two-leaders", "two leaders").reason(reason).hint(hint))
+        let who = if self.copies.len() > 2 { "two" } else { "both" };
+        let reason = format!("{who} copies led for {length}, starting {}", self.moment(start));
+        Some(failed("two-leaders", "two leaders").reason(reason).hint(self.hint_for_overlap(start)))
     }
 
     fn broken_test(&self) -> Option<Outcome> {
+        if let Some(problem) = &self.server_problem {
+            return Some(Outcome::OfPair(server_down(problem)));
+        }
         if self.longest_pause > MAX_PAUSE {
             return Some(Outcome::Paused(self.longest_pause));
         }
         if !self.fault_problems.is_empty() {
             return Some(Outcome::Inconclusive { reasons: self.fault_problems.clone(), hint: None });
         }
-        if self.sole_leader_at(self.fault.start) != Some(self.leader) {
+        if self.leaders_at(self.fault.start) != [self.leader] {
             return Some(Outcome::OfPair(unsteady()));
         }
         self.unhealthy_cluster.clone().map(Outcome::Unhealthy)
     }
 
     fn needless_takeover(&self) -> Option<Conclusion> {
-        if self.failure.demand != Demand::NoTakeover {
+        if self.failure.demand != Demand::NoTakeover || self.coordinator == Coordinator::Server {
             return None;
         }
         let after = seconds(self.takeover()?);
-        let standby = self.name(other(self.leader));
+        let standby = self.name(self.standby());
         let reason = format!("{standby} took over {after} after the leader first lost etcd for 0.2 s");
         let hint = "renew the lease as soon as the connection is back, and give it up only when it has expired";
         Some(failed("needless-takeover", "needless takeover").reason(reason).hint(hint))
@@ -68,38 +63,13 @@ impl PairRecording {
     fn no_leader(&self) -> Option<Conclusion> {
         let Self { ttl, limit, .. } = self;
         let gap = self.gaps().into_iter().find(|gap| gap.length() > self.gap_limit())?;
+        let needed = if self.coordinator == Coordinator::Etcd { "a quorum" } else { "the server" };
         let reason = format!(
-            "no copy with access to a quorum led for {}, starting {} (limit: TTL {ttl:?} plus --max-gap {limit:?})",
+            "no copy with access to {needed} led for {}, starting {} (limit: TTL {ttl:?} plus --max-gap {limit:?})",
             seconds(gap.length()),
             self.moment(gap.start)
         );
-        Some(failed("no-leader", "no leader").reason(reason).hint(self.hint_for(gap)))
-    }
-
-    fn hint_for(&self, gap: Span) -> String {
-        let mut terms = self.copies.iter().flat_map(CopyRecording::leading_spans);
-        if terms.any(|term| gap.contains(term) && term.length() < MIN_TERM) {
-            return format!(
-                "a copy took over, but never led for {MIN_TERM:?} in a row; look for an error just after its promotion"
-            );
-        }
-        if let Some(member) = self.isolated.as_ref().filter(|member| member.is_used_by_standby)
-            && gap.start == self.fault.start
-        {
-            return format!(
-                "{} also used {}, which lost its quorum; give each copy its own member, or all members with a timeout \
-                 or keepalive",
-                self.name(other(self.leader)),
-                member.name
-            );
-        }
-        let mut checks = self.copies.iter().flat_map(|copy| &copy.checks).filter(|check| gap.contains(check.span));
-        if checks.all(|check| check.answer == Answer::Timeout) {
-            return "every run of --leads timed out; use a check that finishes within 3s".into();
-        }
-        "keep campaigning after an error, with a new lease if the old one has expired; if the takeover is only slow, \
-         increase --max-gap"
-            .into()
+        Some(failed("no-leader", "no leader").reason(reason).hint(self.hint_for_gap(gap)))
     }
 
     fn not_rejoined(&self) -> Option<Conclusion> {
@@ -122,28 +92,34 @@ impl PairRecording {
         let copy = self.name(copy);
         let reason =
             format!("--leads was slow or timed out on {copy} for {}, so both copies may have led", seconds(length));
-        let hint = "use a check that answers without etcd: test the leader's work itself, such as the age of a file that \
-                    it keeps writing, or a status URL that only reads a flag; a timeout in the check does not help";
+        let hint = format!(
+            "use a check that answers without {}: test the leader's work itself, such as the age of a file that it \
+             keeps writing, or a status URL that only reads a flag; a timeout in the check does not help",
+            self.coordinator
+        );
         Some(untested_by_client("step-down-unseen", format!("{copy} did not answer")).reason(reason).hint(hint))
     }
 
     fn not_affected(&self) -> Conclusion {
         let copy = self.name(self.victim());
+        let coordinator = self.coordinator;
         match self.isolated_member() {
             Some(member) => untested("not-affected", "the leader did not use its member")
                 .reason(format!("{copy} did not use {member} while both were cut off"))
                 .hint("run this round again with --kinds, or give each copy a single, different member"),
-            None if self.failure.steps.contains(&Step::Blip) => untested(
-                "not-affected",
-                "the blips did not affect the service",
-            )
-            .reason(format!("{copy} kept no connection to etcd, and sent no request during a blip"))
-            .hint(
-                "a copy that rarely uses etcd meets a blip only by chance; repeat this round, or omit it with --kinds",
-            ),
+            None if self.failure.has(Step::Forget) => untested(NO_CONNECTION, "no open connection was affected")
+                .reason(format!("neither copy used a connection to {coordinator} from before the failure")),
+            None if self.failure.has(Step::Blip) => untested("not-affected", "the blips did not affect the service")
+                .reason(format!("{copy} kept no connection to {coordinator}, and sent no request during a blip"))
+                .hint(format!(
+                    "a copy that rarely uses {coordinator} meets a blip only by chance; repeat this round, or omit it \
+                     with --kinds"
+                )),
             None => untested("not-affected", "the failure did not affect the service")
-                .reason(format!("{copy} did not use etcd during the failure"))
-                .hint("if the service never uses etcd in that role, use --kinds to leave out this round"),
+                .reason(format!("{copy} did not use {coordinator} during the failure"))
+                .hint(format!(
+                    "if the service never uses {coordinator} in that role, use --kinds to leave out this round"
+                )),
         }
     }
 
@@ -152,17 +128,23 @@ impl PairRecording {
         Some(passed(match self.failure.demand {
             Demand::Takeover => format!("takeover after {}", seconds(self.takeover()?)),
             Demand::TakeoverAfterKill => format!("takeover {} after the kill", seconds(self.takeover_after_kill()?)),
-            Demand::NoTakeover => "no takeover".into(),
+            Demand::NoTakeover => match self.takeover() {
+                Some(time) => format!("takeover after {}", seconds(time)),
+                None => "no takeover".into(),
+            },
         }))
     }
 
     /// Relates a time to the last step before it.
     fn moment(&self, time: Duration) -> String {
-        let steps = [
-            ("the restart of the killed copy", self.kill.end),
-            ("the kill of the leader", self.kill.start),
-            (if self.failure.freezes() { "the end of the freeze" } else { "the heal" }, self.fault.end),
-        ];
+        let mut steps =
+            vec![("the restart of the killed copy", self.kill.end), ("the kill of the leader", self.kill.start)];
+        match self.failure.steps.last() {
+            Some(Step::Forget) => {}
+            Some(Step::Thaw) => steps.push(("the end of the freeze", self.fault.end)),
+            Some(Step::Start) => steps.push(("the restart of the failed copy", self.fault.end)),
+            _ => steps.push(("the heal", self.fault.end)),
+        }
         let first = ("the start of the failure", self.fault.start);
         let (step, start) = steps.into_iter().find(|(_, start)| *start <= time).unwrap_or(first);
         if time > start {

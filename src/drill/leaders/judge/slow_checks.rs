@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::recording::{Answer, Check, PairRecording, Span, other, span_of};
+use super::recording::{Answer, Check, PairRecording, Span, span_of};
 
 /// A no is slow if it takes this much longer than one and a half times the expected time.
 const SLOW_MARGIN: Duration = Duration::from_millis(75);
@@ -19,8 +19,11 @@ impl PairRecording {
     /// Finds a victim whose checks were slow while the other copy led, or was slow too. Also returns for how long.
     pub(super) fn unseen_step_down(&self) -> Option<(usize, Duration)> {
         for copy in self.copies_losing_lease() {
-            let mut may_lead = self.copies[other(copy)].leading_spans();
-            may_lead.extend(self.slow_spans(other(copy)));
+            let mut may_lead = Vec::new();
+            for other in self.others(copy) {
+                may_lead.extend(self.copies[other].leading_spans());
+                may_lead.extend(self.slow_spans(other));
+            }
 
             let mut hiding = self.slow_spans(copy);
             hiding.retain(|slow| may_lead.iter().any(|span| span.overlaps(*slow)));
@@ -52,7 +55,10 @@ impl PairRecording {
             Answer::Yes => false,
             Answer::Timeout => true,
             Answer::No => {
-                let expected = usual.max(self.busy_check_time(other(copy), check.span.start));
+                let expected = self
+                    .others(copy)
+                    .map(|other| self.busy_check_time(other, check.span.start))
+                    .fold(usual, Duration::max);
                 check.span.length() > expected * 3 / 2 + SLOW_MARGIN
             }
         }

@@ -1,15 +1,16 @@
-//! Draws what each copy has answered. Both strips have the same columns, and no rule depends on them.
+//! Draws what each copy has answered. All strips have the same columns, and no rule depends on them.
 
 use std::time::Duration;
 
 use super::recording::{Answer, Check, CopyRecording, PairRecording, Span};
+use crate::drill::leaders::plan::Step;
 
 const SECOND: Duration = Duration::from_secs(1);
 const SHOWN_BEFORE_FAULT: Duration = Duration::from_secs(3);
 
 impl PairRecording {
     /// One character for each second, and `|` for the start and the end of the failure and for the kill.
-    pub(super) fn strips(&self) -> [String; 2] {
+    pub(super) fn strips(&self) -> Vec<String> {
         let mut bounds = vec![
             self.fault.start.saturating_sub(SHOWN_BEFORE_FAULT),
             self.fault.start,
@@ -17,12 +18,17 @@ impl PairRecording {
             self.kill.start,
         ];
         bounds.retain(|time| *time <= self.end);
+        if self.failure.has(Step::Forget) {
+            bounds.retain(|time| *time != self.fault.end);
+        }
         bounds.push(self.end);
 
-        self.copies.each_ref().map(|copy| {
-            let parts = bounds.windows(2).map(|pair| draw(copy, Span { start: pair[0], end: pair[1] }));
-            parts.collect::<Vec<_>>().join("|")
-        })
+        let mut strips = Vec::new();
+        for copy in &self.copies {
+            let parts: Vec<_> = bounds.array_windows().map(|&[start, end]| draw(copy, Span { start, end })).collect();
+            strips.push(parts.join("|"));
+        }
+        strips
     }
 }
 

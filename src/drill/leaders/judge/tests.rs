@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::recording::{Answer, Check, CopyRecording, IsolatedMember, NotReady, PairRecording, Span};
-use crate::drill::leaders::plan::PairPlan;
+use crate::drill::leaders::plan::{Coordinator, PairPlan};
 use crate::record::PairReport;
 
 /// The first checks of a copy do not count, so the drawings begin here.
@@ -18,7 +18,7 @@ fn check(start: u64, end: u64, answer: Answer) -> Check {
 }
 
 /// Takes the strips of a report, with `*` for a frozen second. The TTL is 3 s, and the limit 2 s.
-fn round(name: &str, strips: [&str; 2]) -> PairRecording {
+fn round<const N: usize>(name: &str, strips: [&str; N]) -> PairRecording {
     let failure = PairPlan::named(name).unwrap();
     let mut bounds = Vec::new();
     let mut end = Duration::from_secs(START);
@@ -27,7 +27,7 @@ fn round(name: &str, strips: [&str; 2]) -> PairRecording {
         bounds.push(end);
     }
 
-    let copies = [("copy1", strips[0]), ("copy2", strips[1])].map(|(name, strip)| draw_copy(name, strip));
+    let copies: Vec<_> = (1..).zip(strips).map(|(number, strip)| draw_copy(&format!("copy{number}"), strip)).collect();
     let kill = copies.iter().flat_map(|copy| &copy.absences).find(|absence| Some(&absence.span.start) == bounds.get(2));
     PairRecording {
         failure,
@@ -115,11 +115,72 @@ fn each_rule_fails_its_round_and_spares_the_nearest_sound_one() {
         ("needless-takeover", "leader-blips",     ["LL|LLL...|...",                  "..|....LL|LLL"]),
         ("needless-takeover", "leader-blips",     ["LL|LLLLLL|...",                  "..|......|..L"]),
         ("no-leader",         "leader-blips",     ["LL|LLL...|...",                  "..|......|..."]),
+        ("ok",                "server-restart",   ["LL|L|.....|..LLLLL",             "..|.|LLLLL|---...."]),
+        ("two-leaders",       "server-restart",   ["LL|L|LL...|..LLLLL",             "..|.|.LLLL|---...."]),
+        ("ok",                "both-forgotten",   ["LL||L...LLLLL|---....",          "..||.........|..LLLLL"]),
+        ("no-leader",         "both-forgotten",   ["LL||LLLLLLLLL|-------",          "..||.........|......."]),
+        ("ok",                "leader-restarts",  ["LL|-|........|..LLLLL",          "..|.|...LLLLL|---...."]),
+        ("two-leaders",       "leader-restarts",  ["LL|-|.LLLLLLL|..LLLLL",          "..|.|...LLLLL|---...."]),
+        ("no-leader",         "leader-restarts",  ["LL|-|........|..LLLLL",          "..|.|........|---...."]),
         ("unsteady",          "leader-blips",     ["L.|......|...",                  ".L|LLLLLL|LLL"]),
         ("unsteady",          "leader-cut-off",   ["L.|......|...|..LLLLL",          ".L|LLLLLL|LLL|---...."]),
     ];
     for (expected, failure, strips) in cases {
         assert_eq!(code(&round(failure, strips)), expected, "{failure:?} {strips:#?}");
+    }
+}
+
+#[test]
+fn any_of_three_copies_can_take_over_or_be_the_second_leader() {
+    for (expected, both_led_ms, strips) in [
+        ("ok", 0.0, ["LL|LLLLLL|LLL|---....", "..|..----|...|.......", "--|......|...|..LLLLL"]),
+        ("two-leaders", 1949.0, ["LL|LLLLLL|LLL|---....", "..|..----|...|..LLLLL", "--|....LL|...|......."]),
+        ("two-leaders", 2949.0, ["LL|LLLLLL|LLL|---....", "..|..----|.LL|..LLLLL", "--|......|LLL|......."]),
+        ("no-leader", 0.0, ["LL|LLLLLL|LLL|-------", "..|..----|...|.......", "--|......|...|......."]),
+    ] {
+        let recording = round("three-copies", strips);
+        assert_eq!((code(&recording), details(&recording).both_led_ms), (expected, both_led_ms), "{strips:#?}");
+    }
+}
+
+#[test]
+fn another_server_may_hand_over_in_the_blips() {
+    for (expected, strips) in [
+        ("ok", ["LL|LLL...|...", "..|....LL|LLL"]),
+        ("two-leaders", ["LL|LLLLL.|...", "..|....LL|LLL"]),
+        ("no-leader", ["LL|LLL...|...", "..|......|..."]),
+    ] {
+        let recording = PairRecording { coordinator: Coordinator::Server, ..round("leader-blips", strips) };
+        assert_eq!(code(&recording), expected, "{strips:#?}");
+    }
+}
+
+#[test]
+fn the_gap_of_a_cut_off_leader_counts_from_the_return_of_the_server() {
+    let recording = round("cut-and-restart", ["LL|L..........|...|..LLLLL", "..|.......LLLL|LLL|---...."]);
+    for (restarted, expected) in [(13, "no-leader"), (15, "ok")] {
+        let restarted = Some(Duration::from_secs(restarted));
+        assert_eq!(code(&PairRecording { restarted, ..recording.clone() }), expected);
+    }
+}
+
+#[test]
+fn no_result_on_another_server_mentions_etcd() {
+    let drawings = [
+        ["LL|LLLLLL|...|..LLLLL", "..|...LLL|LLL|---...."],
+        ["LL|......|LLL|..LLLLL", "..|...LLL|LLL|---...."],
+        ["LL|......|...|..LLLLL", "..|...LLL|LLL|---..LL"],
+        ["LL|......|...|.......", "..|......|...|-------"],
+        ["LL|??????|...|..LLLLL", "..|...LLL|LLL|---...."],
+        ["LL|LL....|...|..LLLLL", "..|...LLL|LLL|---...."],
+    ];
+    for plan in PairPlan::all_for(Coordinator::Server) {
+        for strips in drawings {
+            let recording =
+                PairRecording { coordinator: Coordinator::Server, has_missed: true, ..round(plan.name, strips) };
+            let text = recording.judge().details(None).join("\n");
+            assert!(!text.is_empty() && !["etcd", "lease", "quorum"].iter().any(|word| text.contains(word)), "{text}");
+        }
     }
 }
 
@@ -160,7 +221,7 @@ fn two_leaders_need_a_whole_check_inside_an_unbroken_run() {
     ] {
         for (first, second) in [(outer.clone(), vec![inner]), (vec![inner], outer.clone())] {
             let copies = [first, second].map(|checks| CopyRecording { checks, ..CopyRecording::default() });
-            let recording = PairRecording { copies, ..PairRecording::default() };
+            let recording = PairRecording { copies: copies.into(), ..PairRecording::default() };
             assert_eq!(!recording.two_leader_spans().is_empty(), is_overlap, "{outer:?} {inner:?}");
         }
     }
@@ -175,6 +236,7 @@ fn a_round_without_evidence_does_not_pass() {
         ("not-affected", false, PairRecording { has_missed: true, ..sound() }),
         ("inconclusive", false, PairRecording { fault_problems: vec!["removed".into()], ..sound() }),
         ("etcd-unhealthy", false, PairRecording { unhealthy_cluster: Some(String::new()), ..sound() }),
+        ("server-down", false, PairRecording { server_problem: Some(String::new()), ..sound() }),
         ("unsteady", false, PairRecording { is_complete: false, ..sound() }),
         ("not-rejoined", true, PairRecording { not_ready: Some(not_ready), is_complete: false, ..sound() }),
     ] {

@@ -1,6 +1,6 @@
-//! One of the two copies of `--leads`: its processes, and whether it is ready.
+//! One of the copies of `--leads`: its processes, and whether it is ready.
 //!
-//! A copy is whatever runs in its cgroups. It must connect to etcd from there, which shows that a freeze or a kill will
+//! A copy is whatever runs in its cgroups. It must connect to the coordinator from there, which shows that a freeze or a kill will
 //! reach the program.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,17 +12,16 @@ use anyhow::Result;
 
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::service::ServiceId;
-use crate::drill::lab::{Etcd, ServiceHost};
-use crate::drill::leaders::PairOptions;
+use crate::drill::lab::LabHost;
+use crate::drill::leaders::{Coordinator, PairOptions};
 use crate::drill::service::{CheckRun, Launcher, Log, Party, RepeatedCommand, RunningService};
 use crate::drill::stage::RoundContext;
 use crate::fault::Kind;
 use crate::inject::Flow;
-use crate::linux::netns::NetNs;
 use crate::linux::thread::{lock, on_own_thread};
 use crate::ops::{Subject, TargetSelector};
 
-/// Without `--ready`, a copy is ready this long after it has connected to etcd.
+/// Without `--ready`, a copy is ready this long after it has connected to the coordinator.
 const READY_AFTER_CONNECT: Duration = Duration::from_secs(3);
 const READY_INTERVAL: Duration = Duration::from_millis(500);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
@@ -39,7 +38,7 @@ pub(super) struct ServiceCopy {
     /// Dropped after the processes, which are in its observer's cgroup.
     launcher: Launcher,
     pub(super) log: Arc<Mutex<Log>>,
-    /// When drill saw the current run reach etcd.
+    /// When drill saw the current run reach the coordinator.
     connected: Option<Instant>,
     /// In how many samples each endpoint of etcd has answered it. `None` while drill is not counting.
     answers: Option<BTreeMap<SocketAddr, usize>>,
@@ -53,15 +52,14 @@ impl ServiceCopy {
     pub(super) fn prepare(
         context: &RoundContext,
         options: &PairOptions,
-        etcd: &Etcd,
-        host: &ServiceHost,
+        host: &LabHost,
         round_log: &Log,
     ) -> Result<Self> {
         // A thread's ID and start time name the cgroup, so each cgroup needs a new thread. It need not stay.
         on_own_thread("copy", || {
             let setup = context.setup;
             let mut service = RunningService::new(&options.command, context.guard);
-            let id = service.create_cgroups(setup, etcd, Some(&host.network), setup.template_on(host).env)?;
+            let id = service.create_cgroups(setup, Some(&host.network), setup.template_on(host).env)?;
             let ready_timeout = setup.options.limits.for_gaps();
             Ok(Self {
                 name: host.name.clone(),
@@ -109,7 +107,7 @@ impl ServiceCopy {
         Ok(log.last_exit.clone())
     }
 
-    /// Looks for its first connection to etcd, counts etcd's answers, and runs `--ready` if that is on.
+    /// Looks for its first connection to the coordinator, counts the answers, and runs `--ready` if that is on.
     pub(super) fn poll(&mut self) -> Result<()> {
         let needs_samples = self.connected.is_none() || self.answers.is_some();
         if needs_samples && self.is_running() && Instant::now() >= self.next_sample {
@@ -166,7 +164,7 @@ impl ServiceCopy {
         self.service.current_run().is_some()
     }
 
-    /// Whether its current or last run has reached etcd.
+    /// Whether its current or last run has reached the coordinator.
     pub(super) fn has_connected(&self) -> bool {
         self.connected.is_some()
     }
@@ -183,11 +181,11 @@ impl ServiceCopy {
     }
 
     /// `None` if it is ready.
-    pub(super) fn reason_for_not_ready(&self) -> Option<String> {
+    pub(super) fn reason_for_not_ready(&self, coordinator: Coordinator) -> Option<String> {
         if !self.is_running() {
             return Some("it is not running".into());
         }
-        let Some(connected) = self.connected else { return Some("it has not connected to etcd".into()) };
+        let Some(connected) = self.connected else { return Some(format!("it has not connected to {coordinator}")) };
         if self.ready.is_some() {
             return match &self.readiness {
                 Some(run) => run.failure.as_ref().map(|failure| format!("--ready failed: {failure}")),
@@ -197,14 +195,14 @@ impl ServiceCopy {
         if connected.elapsed() >= READY_AFTER_CONNECT {
             return None;
         }
-        Some(format!("it has not stayed up for {READY_AFTER_CONNECT:?} after connecting to etcd"))
+        Some(format!("it has not stayed up for {READY_AFTER_CONNECT:?} after connecting to {coordinator}"))
     }
 }
 
-/// Starts commands on the host, in the cgroup of this thread. Its observer sees their traffic with etcd.
+/// Starts commands on the host, in the cgroup of this thread. Its observer sees their traffic with the coordinator.
 pub(super) fn launcher_on(
     context: &RoundContext,
-    host: &ServiceHost,
+    host: &LabHost,
     container_options: BTreeMap<Party, String>,
 ) -> Result<Launcher> {
     let setup = context.setup;
@@ -214,7 +212,7 @@ pub(super) fn launcher_on(
     let observer = context.observe(faults, selectors)?;
     Ok(Launcher {
         template: setup.template_on(host),
-        namespace: Some(Arc::new(NetNs::named(&host.network.netns)?.with_host_name(&host.name))),
+        namespace: Some(Arc::new(host.namespace()?)),
         container_options,
         ..Launcher::new(setup, context.guard, observer)
     })

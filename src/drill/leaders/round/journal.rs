@@ -17,14 +17,15 @@ pub(super) struct Journal {
     start: Instant,
     recording: Mutex<PairRecording>,
     /// Why each copy's last check did not say yes.
-    last_failures: Mutex<[Option<String>; 2]>,
+    last_failures: Mutex<Vec<Option<String>>>,
     /// What has ended the checks of a copy.
     error: Mutex<Option<Error>>,
 }
 
 impl Journal {
     pub(super) fn new(start: Instant, recording: PairRecording) -> Self {
-        Self { start, recording: Mutex::new(recording), last_failures: Mutex::default(), error: Mutex::default() }
+        let last_failures = Mutex::new(vec![None; recording.copies.len()]);
+        Self { start, recording: Mutex::new(recording), last_failures, error: Mutex::default() }
     }
 
     pub(super) fn now(&self) -> Duration {
@@ -40,6 +41,20 @@ impl Journal {
         let mut recording = lock(&self.recording);
         recording.end = self.now();
         recording
+    }
+
+    /// Records the start of the failure, unless an earlier step has. Returns the current time.
+    pub(super) fn begin_fault(&self) -> Duration {
+        let mut recording = self.lock();
+        recording.fault.start = recording.fault.start.min(recording.end);
+        recording.end
+    }
+
+    /// The same for its end.
+    pub(super) fn end_fault(&self) -> Duration {
+        let mut recording = self.lock();
+        recording.fault.end = recording.fault.end.min(recording.end);
+        recording.end
     }
 
     pub(super) fn last_failure(&self, copy: usize) -> Option<String> {

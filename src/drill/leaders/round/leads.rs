@@ -1,7 +1,7 @@
 //! Repeats `--leads` for one copy.
 //!
-//! etcd never names two leaders, so a check that asks etcd would pass every service. Two runs are therefore observed,
-//! and end the drill if they contact a member: the first, and the one after the first yes.
+//! The coordinator never names two leaders, so a check that asks it would pass every service. Two runs are therefore
+//! observed, and end the drill if they contact it: the first, and the one after the first yes.
 //! Observing every run would be too slow.
 
 use std::sync::{Arc, Mutex};
@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 
 use super::copy::{ServiceCopy, launcher_on};
-use crate::drill::lab::ServiceHost;
+use crate::drill::lab::LabHost;
 use crate::drill::leaders::judge::Answer;
+use crate::drill::leaders::{Coordinator, PairOptions};
 use crate::drill::service::{CheckRun, Launcher, Log, RepeatedCommand};
 use crate::drill::stage::RoundContext;
 use crate::linux::thread::{lock, on_own_thread};
@@ -21,6 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) struct LeadsCheck {
     command: RepeatedCommand,
+    coordinator: Coordinator,
     launcher: Launcher,
     log: Arc<Mutex<Log>>,
     /// The last answer. The transcript has only the changes.
@@ -29,13 +31,25 @@ pub(super) struct LeadsCheck {
 }
 
 impl LeadsCheck {
-    pub(super) fn new(context: &RoundContext, command: &str, host: &ServiceHost, copy: &ServiceCopy) -> Result<Self> {
-        let options = copy.service.container_options.clone();
-        let mut launcher = on_own_thread("check", || launcher_on(context, host, options))?;
+    pub(super) fn new(
+        context: &RoundContext,
+        options: &PairOptions,
+        host: &LabHost,
+        copy: &ServiceCopy,
+    ) -> Result<Self> {
+        let container_options = copy.service.container_options.clone();
+        let mut launcher = on_own_thread("check", || launcher_on(context, host, container_options))?;
         launcher.observes_checks = true;
-        let mut command = RepeatedCommand::new(command, INTERVAL, TIMEOUT);
+        let mut command = RepeatedCommand::new(&options.leads, INTERVAL, TIMEOUT);
         command.start_at(Instant::now());
-        Ok(Self { command, launcher, log: Arc::clone(&copy.log), last_answer: None, has_said_yes: false })
+        Ok(Self {
+            command,
+            coordinator: options.coordinator,
+            launcher,
+            log: Arc::clone(&copy.log),
+            last_answer: None,
+            has_said_yes: false,
+        })
     }
 
     pub(super) fn start_if_due(&mut self) -> Result<()> {
@@ -50,7 +64,7 @@ impl LeadsCheck {
         self.write_change(&run);
 
         if self.launcher.observes_checks {
-            self.refuse_use_of_etcd()?;
+            self.refuse_use_of_coordinator()?;
         }
         let is_first_yes = run.answer() == Answer::Yes && !self.has_said_yes;
         self.has_said_yes |= is_first_yes;
@@ -58,12 +72,13 @@ impl LeadsCheck {
         Ok(Some(run))
     }
 
-    fn refuse_use_of_etcd(&mut self) -> Result<()> {
+    fn refuse_use_of_coordinator(&mut self) -> Result<()> {
         let exchanges = self.launcher.observer.sample()?.exchanges;
         ensure!(
             !exchanges.iter().any(|exchange| exchange.is_peer),
-            "--leads contacts etcd, which never names two leaders, so every service would pass; use a check that asks \
-             the copy itself or tries the leader's work"
+            "--leads contacts {}, which never names two leaders, so every service would pass; use a check that asks \
+             the copy itself or tries the leader's work",
+            self.coordinator
         );
         Ok(())
     }

@@ -3,8 +3,9 @@
 //! The round's thread runs the steps and restarts a copy that exits. Each copy's `--leads` has a thread of its own, so
 //! that a slow step cannot delay a check. All of them write to one [`PairRecording`], which is all that the judge sees.
 //!
-//! `start` brings up the pair, `steps` and `no_quorum` have the failures, and `waits` what the steps wait for.
+//! `start` brings up the pair, `steps`, `coordinator` and `no_quorum` have the failures, and `waits` what the steps wait for.
 
+mod coordinator;
 mod copy;
 mod journal;
 mod leads;
@@ -18,6 +19,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
+pub(super) use self::coordinator::LabCoordinator;
+use self::coordinator::RunningCoordinator;
 use self::copy::ServiceCopy;
 use self::journal::Journal;
 use self::leads::LeadsCheck;
@@ -26,8 +29,7 @@ use super::PairOptions;
 use super::judge::{CopyRecording, PairRecording, Span};
 use super::plan::PairPlan;
 use crate::cleanup::cancel::CancelToken;
-use crate::drill::lab::Etcd;
-use crate::drill::service::Log;
+use crate::drill::service::{Log, ServerDown};
 use crate::drill::stage::RoundContext;
 use crate::linux::thread::start_in;
 use crate::record::outcome::Note;
@@ -35,14 +37,18 @@ use crate::record::{CopySpans, Event, RoundReport};
 
 struct PairRound<'a> {
     context: &'a RoundContext<'a>,
-    etcd: &'a Etcd,
+    coordinator: RunningCoordinator<'a>,
     options: &'a PairOptions,
     tested: &'a TestedMembers,
     journal: &'a Journal,
     copies: &'a mut [ServiceCopy],
+    /// How many of them take part so far.
+    joined: usize,
+    /// Whether the standby of `three-copies` was no longer one when drill killed it.
+    has_missed_victim: bool,
     /// When to start each copy that has exited by itself.
-    restarts: [Option<Instant>; 2],
-    /// Has the transcript that both copies share.
+    restarts: Vec<Option<Instant>>,
+    /// Has the transcript that the copies and the server share.
     log: Log,
 }
 
@@ -50,26 +56,41 @@ struct PairRound<'a> {
 pub(super) fn run(
     plan: &'static PairPlan,
     options: &PairOptions,
-    etcd: &Etcd,
+    coordinator: LabCoordinator,
     tested: &TestedMembers,
     context: &RoundContext,
 ) -> Result<RoundReport> {
     let log = Log::of_pair()?;
 
-    let mut recording =
-        PairRecording { failure: plan, limit: context.setup.options.limits.for_gaps(), ..PairRecording::default() };
+    let mut recording = PairRecording {
+        failure: plan,
+        coordinator: options.coordinator,
+        ttl: options.ttl.unwrap_or_default(),
+        limit: context.setup.options.limits.for_gaps(),
+        ..PairRecording::default()
+    };
     let mut copies = Vec::new();
     let mut checks = Vec::new();
-    for (index, host) in etcd.service_hosts().iter().enumerate() {
-        let copy = ServiceCopy::prepare(context, options, etcd, host, &log)?;
-        checks.push(LeadsCheck::new(context, &options.leads, host, &copy)?);
+    for host in context.setup.service_hosts() {
+        let copy = ServiceCopy::prepare(context, options, host, &log)?;
+        checks.push(LeadsCheck::new(context, options, host, &copy)?);
         copies.push(copy);
-        recording.copies[index] = CopyRecording::new(host.name.clone());
+        recording.copies.push(CopyRecording::new(host.name.clone()));
     }
 
     let journal = &Journal::new(log.start, recording);
-    let mut round =
-        PairRound { context, etcd, options, tested, journal, copies: &mut copies, restarts: [None; 2], log };
+    let mut round = PairRound {
+        context,
+        coordinator: coordinator.prepare(context, &log)?,
+        options,
+        tested,
+        journal,
+        restarts: vec![None; copies.len()],
+        copies: &mut copies,
+        joined: 2,
+        has_missed_victim: false,
+        log,
+    };
     let finished = &CancelToken::new();
     let result = thread::scope(|scope| {
         let _stop_checks = finished.cancel_on_drop();
@@ -80,9 +101,11 @@ pub(super) fn run(
         round.run_steps(plan)
     });
 
-    let recording = journal.lock().clone();
+    let mut recording = journal.lock().clone();
     let output = round.record(&recording);
-    result?;
+    if let Err(error) = result {
+        recording.server_problem = Some(error.downcast::<ServerDown>()?.0);
+    }
     context.save_recording(plan.name, &recording)?;
     Ok(round.add_output(recording.judge(), output))
 }
@@ -91,6 +114,11 @@ impl PairRound<'_> {
     fn phase(&mut self, text: &str) {
         self.log.write("playdead", text);
         self.context.record.add(Event::Phase { text: text.to_owned() });
+    }
+
+    /// The one of the first two copies that did not lead when the failure began.
+    fn standby(&self) -> usize {
+        self.journal.lock().standby()
     }
 
     fn name(&self, copy: usize) -> String {

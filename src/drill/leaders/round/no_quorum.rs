@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::PairRound;
-use crate::drill::leaders::judge::{IsolatedMember, other};
+use crate::drill::leaders::judge::IsolatedMember;
 use crate::record::{RoundReport, RoundResult};
 
 /// The partition outlasts a steady takeover by this time. A leader that has stepped down may pause or restart, and then
@@ -41,9 +41,9 @@ impl PairRound<'_> {
         let member = isolated.name.clone();
         self.journal.lock().isolated = Some(isolated);
 
-        let mut majority = self.etcd.names();
+        let mut majority = self.coordinator.etcd()?.names();
         majority.retain(|name| *name != member);
-        majority.push(self.name(other(leader)));
+        majority.push(self.name(self.standby()));
         self.commit(self.context.setup.options.partition([vec![self.name(leader), member.clone()], majority]), None)?;
         self.phase(&format!("{} and {member} are cut off", self.name(leader)));
         self.copies[leader].start_counting_answers()
@@ -66,10 +66,15 @@ impl PairRound<'_> {
         }
         self.watch_for(ttl)?;
         let of_leader = self.answers_by_member(leader)?;
-        let of_standby = self.answers_by_member(other(leader))?;
+        let of_standby = self.answers_by_member(self.standby())?;
 
         let is_untested = |member: &String| of_leader.contains_key(member) && !self.tested.0.contains(member);
-        let best = self.etcd.names().into_iter().max_by_key(|member| (is_untested(member), of_leader.get(member)));
+        let best = self
+            .coordinator
+            .etcd()?
+            .names()
+            .into_iter()
+            .max_by_key(|member| (is_untested(member), of_leader.get(member)));
         let name = best.context("the cluster has no members")?;
         Ok(IsolatedMember {
             is_used_by_standby: of_standby.contains_key(&name),
@@ -81,7 +86,7 @@ impl PairRound<'_> {
     fn answers_by_member(&mut self, copy: usize) -> Result<BTreeMap<String, usize>> {
         let mut answers = BTreeMap::new();
         for (endpoint, count) in self.copies[copy].finish_counting_answers()? {
-            if let Some(member) = self.etcd.name_at(endpoint) {
+            if let Some(member) = self.coordinator.etcd()?.name_at(endpoint) {
                 *answers.entry(member.to_owned()).or_default() += count;
             }
         }

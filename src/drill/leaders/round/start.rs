@@ -7,9 +7,10 @@ use std::time::Duration;
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 
 use super::PairRound;
+use super::coordinator::RunningCoordinator;
 use super::waits::PairState;
 use crate::drill::lab::{History, LeaseId};
-use crate::drill::leaders::judge::{CopyRecording, MIN_TERM, NotReady, other};
+use crate::drill::leaders::judge::{CopyRecording, MIN_TERM, NotReady};
 use crate::drill::stage::{Steps, Symptoms};
 use crate::error::Usage;
 
@@ -25,6 +26,9 @@ const MAX_TTL: Duration = Duration::from_secs(60);
 impl PairRound<'_> {
     /// Records the leader and the TTL.
     pub(super) fn start_pair(&mut self) -> Result<()> {
+        if let RunningCoordinator::Server(server) = &mut self.coordinator {
+            self.context.start_server(server)?;
+        }
         let setup_leases = self.run_setup_command()?;
         self.start_leader()?;
 
@@ -43,7 +47,7 @@ impl PairRound<'_> {
         self.phase(&format!(
             "{} leads, and {} is ready; the TTL is {ttl:?}",
             self.name(leader),
-            self.name(other(leader))
+            self.name(self.standby())
         ));
         Ok(())
     }
@@ -58,12 +62,17 @@ impl PairRound<'_> {
         let timeout = setup.options.limits.timeout;
         self.copies[FIRST].set_up(command, timeout, self.context.cancel)?;
 
-        // Both copies expect its files in their own directory.
-        let destination = setup.work_of(&self.name(SECOND));
-        let copy_files = format!(r#"cp -RP --preserve=mode "$PLAYDEAD_WORK/." {}"#, shlex::try_quote(&destination)?);
-        let copied = self.copies[FIRST].set_up(&copy_files, timeout, self.context.cancel);
-        copied.context("cannot copy the files in $PLAYDEAD_WORK to the second copy")?;
-        Ok(History::of(self.etcd)?.leases()?.into_iter().map(|lease| lease.id).collect())
+        // Each copy expects its files in its own directory.
+        for copy in SECOND..self.copies.len() {
+            let destination = setup.work_of(&self.name(copy));
+            let destination = shlex::try_quote(&destination)?;
+            let copy_files = format!(r#"cp -RP --preserve=mode "$PLAYDEAD_WORK/." {destination}"#);
+            let copied = self.copies[FIRST].set_up(&copy_files, timeout, self.context.cancel);
+            copied.with_context(|| format!("cannot copy the files in $PLAYDEAD_WORK to {}", self.name(copy)))?;
+        }
+
+        let RunningCoordinator::Etcd(etcd) = self.coordinator else { return Ok(Vec::new()) };
+        Ok(History::of(etcd)?.leases()?.into_iter().map(|lease| lease.id).collect())
     }
 
     fn start_leader(&mut self) -> Result<()> {
@@ -85,7 +94,8 @@ impl PairRound<'_> {
             } else if self.journal.now() < deadline {
                 continue;
             } else if leads {
-                format!("{name} passes --leads, but has not connected to etcd within {timeout:?} (--timeout)")
+                let coordinator = self.options.coordinator;
+                format!("{name} passes --leads, but has not connected to {coordinator} within {timeout:?} (--timeout)")
             } else {
                 format!("neither copy leads within {timeout:?} (--timeout) without a fault: {}", self.last_no(FIRST))
             };
@@ -163,14 +173,14 @@ impl PairRound<'_> {
         let _ = copy.sample();
         let _ = copy.service.stop();
         let symptoms = Symptoms { log: &copy.log(), had_container_outside: copy.service.had_container_outside };
-        symptoms.explain(self.context, self.etcd, problem)
+        symptoms.explain(self.context, problem)
     }
 
     fn find_ttl(&mut self, setup_leases: &[LeaseId]) -> Result<Duration> {
         if let Some(ttl) = self.options.ttl {
             return Ok(ttl);
         }
-        let history = History::of(self.etcd)?;
+        let history = History::of(self.coordinator.etcd()?)?;
         let mut leases = self.while_polling(|| history.leases())?;
         leases.retain(|lease| !setup_leases.contains(&lease.id));
 

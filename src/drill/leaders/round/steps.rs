@@ -10,12 +10,10 @@ use anyhow::Result;
 use super::PairRound;
 use super::waits::PairState;
 use crate::cleanup::verb::Verb;
-use crate::cluster::{Snapshot, poll_health};
-use crate::drill::lab::History;
-use crate::drill::leaders::judge::other;
+use crate::cluster::Snapshot;
 use crate::drill::leaders::plan::{Demand, PairPlan, Step};
 use crate::drill::stage::Steps;
-use crate::fault::{FaultRequest, FlapSchedule, Kind, OpenConnections, PeerSpec};
+use crate::fault::{Connections, FaultRequest, FlapSchedule, Kind, OpenConnections, PeerSpec};
 use crate::inject::Verdict;
 use crate::ops::{Subject, TargetSelector};
 
@@ -41,8 +39,9 @@ impl PairRound<'_> {
         for &step in plan.steps {
             self.execute(step, victim, ttl)?;
         }
+        self.journal.end_fault();
 
-        self.phase("healed; watching both copies");
+        self.phase(if plan.has(Step::Forget) { "watching the copies" } else { "healed; watching the copies" });
         let is_complete = if plan.demand == Demand::NoTakeover {
             // The last blip may have cost a renewal.
             self.watch_for(ttl)?;
@@ -53,23 +52,44 @@ impl PairRound<'_> {
             self.await_cluster(Snapshot::is_healthy)?;
             self.replace_leader()?
         };
-        self.journal.lock().is_complete = is_complete;
+        self.journal.lock().is_complete = is_complete && !self.has_missed_victim;
+        if plan.has(Step::Forget) {
+            self.heal()?;
+        }
         self.await_cluster(Snapshot::is_healthy)
     }
 
     fn execute(&mut self, step: Step, victim: usize, ttl: Duration) -> Result<()> {
+        let dead_host = self.context.setup.options.fault(Kind::DeadHost);
         match step {
-            Step::CutOff => self.inject(victim, Kind::DeadHost, &[], None),
+            Step::CutOff => self.inject(&[victim], dead_host, None),
             Step::CutOffFromAll => {
-                self.inject(victim, Kind::DeadHost, &[PeerSpec::named(&self.name(other(victim)), None)], None)
+                let mut peers = dead_host.peers.to_vec();
+                peers.push(PeerSpec::named(&self.name(self.standby()), None));
+                self.inject(&[victim], FaultRequest { peers: peers.into(), ..dead_host }, None)
             }
             Step::CutOffWithMember => self.cut_off_with_member(victim, ttl),
-            Step::Blip => self.inject(victim, Kind::DeadProcess(OpenConnections::Fin), &[], Some(BLIPS)),
+            Step::Blip => {
+                let refusal = self.context.setup.options.fault(Kind::DeadProcess(OpenConnections::Fin));
+                let peers = self.coordinator.endpoints().into();
+                self.inject(&[victim], FaultRequest { peers, ..refusal }, Some(BLIPS))
+            }
+            Step::Forget => {
+                let both = [victim, self.standby()];
+                self.inject(&both, FaultRequest { connections: Connections::Open, ..dead_host }, None)
+            }
             Step::Heal => self.heal(),
             Step::Freeze => self.freeze(victim),
             Step::Thaw => self.thaw(victim),
-            Step::KillEtcd => self.kill_etcd(),
-            Step::StartEtcd => self.start_etcd(),
+            Step::Kill => {
+                self.kill_copy(victim, self.journal.begin_fault())?;
+                self.phase(&format!("killed {}", self.name(victim)));
+                Ok(())
+            }
+            Step::Start => self.start_copy(victim),
+            Step::AddCopy => self.add_copy(victim),
+            Step::KillCoordinator => self.kill_coordinator(),
+            Step::StartCoordinator => self.start_coordinator(),
             Step::AwaitTakeover => {
                 self.await_leader()?;
                 // A slow check of the former leader may not have overlapped the new term yet.
@@ -82,8 +102,7 @@ impl PairRound<'_> {
     }
 
     fn freeze(&mut self, copy: usize) -> Result<()> {
-        let start = self.journal.now();
-        self.journal.lock().fault.start = start;
+        let start = self.journal.begin_fault();
         self.journal.lock().copies[copy].begin_freeze(start);
         self.copies[copy].id.cgroups().set_frozen(true)?;
         self.record_action(copy, Verb::Pause.name());
@@ -94,19 +113,34 @@ impl PairRound<'_> {
     fn thaw(&mut self, copy: usize) -> Result<()> {
         self.copies[copy].id.cgroups().set_frozen(false)?;
         self.record_action(copy, Verb::Resume.name());
-        let end = self.journal.now();
-        self.journal.lock().fault.end = end;
+        let end = self.journal.end_fault();
         self.journal.lock().copies[copy].end_absence(end);
         Ok(())
     }
 
-    /// The fault's peers are the members and `other_peers`.
-    fn inject(&mut self, copy: usize, kind: Kind, other_peers: &[PeerSpec], flap: Option<FlapSchedule>) -> Result<()> {
-        let on_etcd = self.context.setup.options.fault(kind);
-        let request = FaultRequest { peers: [&on_etcd.peers, other_peers].concat().into(), scope: None, ..on_etcd };
-        let selectors = vec![TargetSelector::Node(self.name(copy))];
-        self.commit(Subject::Fault { request, selectors, seed: 0 }, flap)?;
-        self.phase(&format!("fault active on {}", self.name(copy)));
+    fn add_copy(&mut self, standby: usize) -> Result<()> {
+        let copy = self.joined;
+        self.joined += 1;
+        self.journal.begin_fault();
+        self.phase(&format!("starting {}", self.name(copy)));
+        self.start_copy(copy)?;
+        self.has_missed_victim = self.await_ready_pair()?.is_none_or(|leader| leader == standby);
+        Ok(())
+    }
+
+    fn kill_copy(&mut self, copy: usize, now: Duration) -> Result<()> {
+        self.journal.lock().copies[copy].begin_downtime(now);
+        self.restarts[copy] = None;
+        self.copies[copy].service.kill()?;
+        self.record_action(copy, Verb::Kill.name());
+        Ok(())
+    }
+
+    fn inject(&mut self, copies: &[usize], request: FaultRequest, flap: Option<FlapSchedule>) -> Result<()> {
+        let names: Vec<_> = copies.iter().map(|copy| self.name(*copy)).collect();
+        let selectors = names.iter().cloned().map(TargetSelector::Node).collect();
+        self.commit(Subject::Fault { request: FaultRequest { scope: None, ..request }, selectors, seed: 0 }, flap)?;
+        self.phase(&format!("fault active on {}", names.join(" and ")));
         Ok(())
     }
 
@@ -119,7 +153,7 @@ impl PairRound<'_> {
     }
 
     fn heal(&mut self) -> Result<()> {
-        self.journal.lock().fault.end = self.journal.now();
+        self.journal.end_fault();
         self.remove_rules()?;
 
         let mut recording = self.journal.lock();
@@ -133,37 +167,6 @@ impl PairRound<'_> {
         Ok(())
     }
 
-    fn kill_etcd(&mut self) -> Result<()> {
-        if self.etcd.is_lab_with_auth() {
-            let history = History::of(self.etcd)?;
-            self.while_polling(|| history.flush_logins())?;
-        }
-        self.journal.lock().fault.start = self.journal.now();
-        self.apply_to_members(self.etcd, Verb::Kill, &self.etcd.names())?;
-        self.phase("etcd is down");
-        Ok(())
-    }
-
-    fn start_etcd(&mut self) -> Result<()> {
-        self.apply_to_members(self.etcd, Verb::Start, &self.etcd.names())?;
-        self.await_cluster(|snapshot| snapshot.leader().is_some())?;
-        self.journal.lock().fault.end = self.journal.now();
-        Ok(())
-    }
-
-    /// Records the cluster's state if it does not become as `is_wanted` requires.
-    fn await_cluster(&mut self, is_wanted: fn(&Snapshot) -> bool) -> Result<()> {
-        let etcd = self.etcd;
-        let timeout = self.context.setup.options.limits.timeout;
-        let cancel = self.context.cancel;
-        let is_over = |snapshot: &Snapshot| is_wanted(snapshot) || cancel.is_cancelled();
-        let snapshot = self.while_polling(|| poll_health(timeout, || etcd.check_health(), is_over))?;
-        if !is_wanted(&snapshot) {
-            self.journal.lock().unhealthy_cluster = Some(snapshot.summary());
-        }
-        Ok(())
-    }
-
     /// Kills the leader, and starts it again after the takeover. Returns false if a step could not run.
     fn replace_leader(&mut self) -> Result<bool> {
         if !self.await_leader()? {
@@ -172,9 +175,7 @@ impl PairRound<'_> {
         let Some(leader) = self.await_ready_pair()? else { return Ok(false) };
         let now = self.journal.now();
         self.journal.lock().kill.start = now;
-        self.journal.lock().copies[leader].begin_downtime(now);
-        self.copies[leader].service.kill()?;
-        self.record_action(leader, Verb::Kill.name());
+        self.kill_copy(leader, now)?;
         self.phase(&format!("killed the leader {}; waiting for the takeover", self.name(leader)));
         if !self.await_leader()? {
             return Ok(false);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 
 use super::PairRound;
-use crate::drill::leaders::judge::{CopyRecording, NotReady, Span, other};
+use crate::drill::leaders::judge::{CopyRecording, NotReady, Span};
 use crate::drill::stage::{RoundContext, Steps};
 use crate::record::Event;
 
@@ -40,6 +40,7 @@ impl PairRound<'_> {
     pub(super) fn poll(&mut self) -> Result<()> {
         ensure!(self.context.cancel.sleep(POLL_INTERVAL), "interrupted");
         self.journal.take_error()?;
+        self.coordinator.poll()?;
         for copy in 0..self.copies.len() {
             self.supervise(copy)?;
         }
@@ -95,7 +96,7 @@ impl PairRound<'_> {
         }
     }
 
-    /// Waits until one copy leads and the other is ready. `check` can end the wait with an error.
+    /// Waits until one copy leads and the others are ready. `check` can end the wait with an error.
     pub(super) fn await_pair(&mut self, check: impl Fn(&Self) -> Result<()>) -> Result<PairState> {
         let start = self.journal.now();
         let state = loop {
@@ -117,21 +118,24 @@ impl PairRound<'_> {
         let waited = Span { start, end: recording.end };
         let is_late = waited.length() > self.options.ready_within;
 
-        let Some(leader) = recording.sole_leader_at(waited.end) else {
-            if recording.both_lead_at(waited.end) {
-                return (!recording.two_leader_spans().is_empty()).then_some(PairState::TwoLeaders);
+        let leader = match recording.leaders_at(waited.end)[..] {
+            [leader] => leader,
+            [] => {
+                let is_overdue = if recording.has_fault_begun() { recording.is_leader_overdue() } else { is_late };
+                return is_overdue.then_some(PairState::NoLeader);
             }
-            let is_overdue = if recording.has_fault_begun() { recording.is_leader_overdue() } else { is_late };
-            return is_overdue.then_some(PairState::NoLeader);
+            _ => return (!recording.two_leader_spans().is_empty()).then_some(PairState::TwoLeaders),
         };
         drop(recording);
 
-        let standby = other(leader);
-        self.copies[leader].check_readiness(false);
-        self.copies[standby].check_readiness(true);
-        match self.copies[standby].reason_for_not_ready() {
-            None => Some(PairState::Ready { leader }),
-            Some(reason) => is_late.then_some(PairState::NotReady(NotReady { copy: standby, waited, reason })),
+        for copy in 0..self.joined {
+            self.copies[copy].check_readiness(copy != leader);
         }
+        for standby in (0..self.joined).filter(|copy| *copy != leader) {
+            if let Some(reason) = self.copies[standby].reason_for_not_ready(self.options.coordinator) {
+                return is_late.then_some(PairState::NotReady(NotReady { copy: standby, waited, reason }));
+            }
+        }
+        Some(PairState::Ready { leader })
     }
 }

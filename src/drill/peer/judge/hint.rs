@@ -22,6 +22,9 @@ fn first_data(connection: &Connection) -> Duration {
 impl Evidence<'_> {
     /// Explains a limit that has failed. `during` and `after` are the overdue stalls under the fault and after it.
     pub(super) fn failed_hint(&self, measured: &Measured, during: &[Stall], after: &[Stall]) -> &'static str {
+        if self.fault.kind == DrillKind::StartAlone {
+            return "the client must also start without its server; retry the first connection, and whatever it sets up once";
+        }
         let is_late = self.late_notice(measured, None).is_some();
         let has_excessive_gap = self.excessive_gap().is_some();
         let is_recovery_judged = self.is_recovery_judged(after);
@@ -80,7 +83,7 @@ impl Evidence<'_> {
         let waits_on_stream = stall.and_then(Stall::connection).is_some_and(|connection| self.is_stream(connection));
         if self.has_retried() {
             "the client kept retrying without reporting an error; limit the number or total time of its retries"
-        } else if self.fault.kind == DrillKind::DeadProcess {
+        } else if self.fault.kind.is_dead_process() {
             "the client reported no error and did not reconnect; it may be ignoring the closed connection"
         } else if waits_on_stream {
             "the client waited on a silent stream; check its pings or heartbeats, since request timeouts do not apply"
@@ -96,7 +99,7 @@ impl Evidence<'_> {
     /// Whether the client itself gave up a connection under the fault, or connected to the peer again and was refused.
     fn has_retried(&self) -> bool {
         let during = self.fault.active + MARGIN..self.fault.ended();
-        if self.fault.kind == DrillKind::DeadProcess {
+        if self.fault.kind.is_dead_process() {
             return self
                 .sockets
                 .exchanges(Flow::Sent)

@@ -52,7 +52,9 @@ impl Evidence<'_> {
 
         let mut failures = Vec::new();
         let mut overdue = findings.during.clone();
-        failures.extend(self.late_notice(measured, self.describe_without_own_limit(&findings.during)));
+        if self.fault.kind.must_be_noticed() {
+            failures.extend(self.late_notice(measured, self.describe_without_own_limit(&findings.during)));
+        }
         if self.is_recovery_judged(&findings.after) {
             failures.extend(self.late_recovery(measured, self.describe_without_own_limit(&findings.after)));
             overdue.extend(&findings.after);

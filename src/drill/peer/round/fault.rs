@@ -32,11 +32,11 @@ const POWER_LOSS: Duration = Duration::from_secs(1);
 const SHORTEST_INTERRUPTIBLE: Duration = Duration::from_millis(30);
 
 /// The times of an injection, as in [`FaultHistory`].
-struct Injection {
-    mid_run: Option<Duration>,
-    requested: Duration,
-    injected: Duration,
-    active: Duration,
+pub(super) struct Injection {
+    pub(super) mid_run: Option<Duration>,
+    pub(super) requested: Duration,
+    pub(super) injected: Duration,
+    pub(super) active: Duration,
 }
 
 fn evidence<'a>(log: &'a Log, fault: &'a FaultHistory, pace: Pace, limits: Limits) -> Evidence<'a> {
@@ -90,7 +90,7 @@ impl Attempt<'_> {
         // Healing comes first, because the packets of an exiting client are not hits.
         self.execution.context.heal()?;
         fault.evidence = combine(self.execution.context.faults.healed_evidence(), counted_faults);
-        let limits = self.round.options.limits;
+        let limits = self.limits;
         let evidence = Evidence { trace: &trace, sockets: &sockets, fault: &fault, pace, limits, assume: Assume::Best };
         let report = evidence.judge();
         if is_optional && report.result == RoundResult::Untested && evidence.has_found_no_connection() {
@@ -132,21 +132,25 @@ impl Attempt<'_> {
 
     /// Also returns the number of faults that it has injected.
     fn begin_failure(&mut self, kind: DrillKind, pace: Pace, working_since: Duration) -> Result<(FaultHistory, usize)> {
-        let main = self.round.faults().swap_remove(0);
+        let is_real = self.server.is_some() && kind.acts_on_server();
         let contacts = self.log().sockets.peer_contacts(working_since);
         let endpoints: Vec<_> =
             contacts.iter().filter(|contact| contact.proto == Proto::Tcp).map(|contact| contact.endpoint).collect();
         let prelude = self.round.prelude(&endpoints);
-        let (first, title) = prelude.as_ref().map_or((&main, kind.name()), |prelude| (prelude, prelude.kind.verb()));
-        let Injection { mid_run, requested, injected, active } = self.inject(first, title, Some(pace))?;
+        let Injection { mid_run, requested, injected, active } = match &prelude {
+            _ if is_real => self.fail_server(kind, pace)?,
+            Some(prelude) => self.inject(prelude, prelude.kind.verb(), Some(pace))?,
+            None => self.inject(&self.round.faults()[0], kind.name(), Some(pace))?,
+        };
         if let Some((_, error)) = self.log().trace.first_error(working_since).filter(|(at, _)| *at < requested) {
             bail!("the client reported an error just before {}: {error}", kind.name());
         }
         let mut fault = FaultHistory::new(kind, working_since, self.round.options.down, [requested, injected, active]);
         fault.mid_run = mid_run;
         fault.server_ports.clone_from(&self.execution.server_ports);
-        if prelude.is_some() {
-            self.hang_then_lose_power(&mut fault, &main, pace)?;
+        fault.is_real = is_real;
+        if prelude.is_some() || (is_real && kind == DrillKind::PowerCycle) {
+            self.hang_then_lose_power(&mut fault, &self.round.faults()[0], pace)?;
         }
         self.execution.phase("the fault is active");
         Ok((fault, 1 + usize::from(prelude.is_some())))
@@ -163,7 +167,7 @@ impl Attempt<'_> {
         })?;
 
         let power_loss = POWER_LOSS.min(down / 2);
-        let relies_on_tcp = evidence(&self.log(), fault, pace, self.round.options.limits).relies_on_tcp_to_notice();
+        let relies_on_tcp = evidence(&self.log(), fault, pace, self.limits).relies_on_tcp_to_notice();
         if !relies_on_tcp {
             // A client that gives up its connection opens a new one, whose handshake can then be lost as well.
             self.execution.wait(|log, now| log.trace.pauses.unpaused(active, now) >= down)?;
@@ -173,12 +177,15 @@ impl Attempt<'_> {
 
         let died = self.inject(dead_host, fault.kind.name(), None)?.active;
         fault.planned_end = fault.planned_end.max(died + power_loss);
+        if fault.is_real {
+            self.reboot_server()?;
+        }
         Ok(())
     }
 
     /// Holds the fault and heals it. Returns the last line that was a success under it.
     fn hold_then_heal(&mut self, fault: &mut FaultHistory, pace: Pace) -> Result<Option<String>> {
-        let limits = self.round.options.limits;
+        let limits = self.limits;
         let is_healed = fault.kind.is_healed();
         self.execution.wait(|log, now| {
             fault.end = now;
@@ -187,6 +194,8 @@ impl Attempt<'_> {
         let last_success = self.log().last_success();
         if let Some(boot) = self.round.faults().get(1) {
             fault.healed = Some(self.inject(boot, boot.kind.verb(), None)?.requested);
+        } else if fault.is_real {
+            fault.healed = Some(self.restore_server(fault.kind)?);
         } else if is_healed {
             fault.healed = Some(self.execution.client.sample()?);
             self.execution.context.heal()?;
@@ -199,7 +208,7 @@ impl Attempt<'_> {
     }
 
     fn wait_for_recovery(&mut self, fault: &mut FaultHistory, pace: Pace) -> Result<()> {
-        let limits = self.round.options.limits;
+        let limits = self.limits;
         self.execution.wait(|log, now| {
             fault.end = now;
             let best = evidence(log, fault, pace, limits);
@@ -234,7 +243,7 @@ impl Attempt<'_> {
 
     /// A fault between two runs would test only how a command connects. So this waits until its connection to the peer
     /// has lasted about half as long as the earlier ones. Returns [`FaultHistory::mid_run`].
-    fn wait_for_middle_of_run(&mut self, pace: Pace) -> Result<Option<Duration>> {
+    pub(super) fn wait_for_middle_of_run(&mut self, pace: Pace) -> Result<Option<Duration>> {
         let life = self.log().sockets.longest_closed_lifetime();
         let start = self.execution.client.now();
         if life < SHORTEST_INTERRUPTIBLE || self.log().judge != Some(Judge::ExitCode) {

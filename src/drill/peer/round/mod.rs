@@ -3,6 +3,7 @@
 //! An earlier round can move a role, even after its heal, because a member that returns may force an election.
 
 mod fault;
+mod real;
 mod warm_up;
 
 use std::collections::BTreeSet;
@@ -13,8 +14,9 @@ use anyhow::Result;
 
 use super::plan::Round;
 use crate::cluster::Aliases;
-use crate::drill::options::{DrillKind, Options};
-use crate::drill::service::{Log, Overlap, RunningService, Setup};
+use crate::drill::lab::Relay;
+use crate::drill::options::{DrillKind, Limits, Options};
+use crate::drill::service::{Log, Overlap, Server, Setup};
 use crate::drill::stage::{Baseline, Execution, RoundContext};
 use crate::inject::Sockets;
 use crate::linux::thread::lock;
@@ -42,6 +44,11 @@ struct Attempt<'a> {
     roles: &'a Aliases,
     shared: &'a Shared,
     netlink_sockets: Sockets,
+    /// Those for the recovery grow by the time that the server needs to become ready.
+    limits: Limits,
+    server: Option<&'a mut Server>,
+    /// Has the server's ports in `dead-behind-proxy`.
+    proxy: Option<Relay>,
 }
 
 /// Options with nodes in place of their roles.
@@ -51,11 +58,17 @@ pub(super) struct Resolved {
 }
 
 impl Round<'_> {
-    /// The round without a fault must run first.
-    pub(super) fn run(&self, context: &RoundContext, shared: &Shared) -> Result<RoundReport> {
+    /// The round without a fault must run first. The `server` must be up.
+    pub(super) fn run(
+        &self,
+        context: &RoundContext,
+        shared: &Shared,
+        mut server: Option<&mut Server>,
+    ) -> Result<RoundReport> {
         for _ in 0..MAX_ATTEMPTS {
             let Resolved { options, roles } = resolve_roles(context.setup)?;
-            if let Some(report) = (Round { options: &options, ..*self }).attempt(context, shared, &roles)? {
+            let round = Round { options: &options, ..*self };
+            if let Some(report) = round.attempt(context, shared, &roles, server.as_deref_mut())? {
                 shared.has_failed_round.fetch_or(report.result == RoundResult::Failed, Ordering::Relaxed);
                 let roles = roles.iter().map(|(role, nodes)| (role.to_owned(), nodes.to_vec())).collect();
                 return Ok(RoundReport { roles, ..report });
@@ -71,17 +84,26 @@ impl Round<'_> {
     }
 
     /// `None` if a role has moved while the client warmed up.
-    fn attempt(&self, context: &RoundContext, shared: &Shared, roles: &Aliases) -> Result<Option<RoundReport>> {
+    fn attempt(
+        &self,
+        context: &RoundContext,
+        shared: &Shared,
+        roles: &Aliases,
+        server: Option<&mut Server>,
+    ) -> Result<Option<RoundReport>> {
         let options = self.options;
         let baseline = shared.baseline.get();
+        let service = context.prepare_service(options)?;
         let faults = {
             let _injecting = lock(&shared.injecting);
             context.resolve(options.on_targets(self.example_fault()))?
         };
         let judge = baseline.map_or(options.judge, |baseline| Some(baseline.judge));
-        let service = options.command.as_ref().map(|command| RunningService::new(command, context.guard));
         let mut client = context.create_client(options, judge, service, faults.clone())?;
         client.log().accepts_redirects = baseline.is_none_or(|baseline| baseline.has_redirects);
+        if server.is_some() && baseline.is_none() {
+            client.log().keep_next_message();
+        }
         if let Some(requests) = &mut client.requests
             && options.service.as_ref().is_some_and(|service| service.is_paced)
         {
@@ -93,13 +115,19 @@ impl Round<'_> {
 
         let execution = Execution::new(context, options, &mut client, &faults);
         execution.phase(if options.command.is_some() { "starting the client" } else { "sending requests" });
-        let mut attempt = Attempt { execution, round: self, roles, shared, netlink_sockets: Sockets::default() };
+        let mut attempt = Attempt {
+            execution,
+            round: self,
+            roles,
+            shared,
+            netlink_sockets: Sockets::default(),
+            limits: options.limits,
+            server,
+            proxy: None,
+        };
         let result = match self.kind.zip(baseline) {
             Some((kind, baseline)) => attempt.with_fault(kind, baseline.pace),
-            None => attempt.execution.without_fault(options.down).map(|(found, report)| {
-                shared.baseline.get_or_init(|| found);
-                Some(report)
-            }),
+            None => attempt.without_fault().map(Some),
         };
 
         // What the client prints when it is terminated does not count.
@@ -115,6 +143,16 @@ impl Round<'_> {
 impl Attempt<'_> {
     fn log(&self) -> MutexGuard<'_, Log> {
         self.execution.client.log()
+    }
+
+    fn without_fault(&mut self) -> Result<RoundReport> {
+        let mut observed = self.execution.without_fault(self.round.options.down);
+        if self.server.is_some() {
+            observed = observed.map_err(|error| self.execution.explain(error));
+        }
+        let (baseline, report) = observed?;
+        self.shared.baseline.get_or_init(|| baseline);
+        Ok(report)
     }
 
     fn has_role_moved(&self) -> Result<bool> {

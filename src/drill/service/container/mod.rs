@@ -1,10 +1,11 @@
-//! A service of `--etcd` that is a container: COMMAND is `docker run` or `podman run`, or a script that calls one.
+//! A service of `--etcd` or `--server` that is a container: COMMAND is `docker run` or `podman run`, or a script that calls one.
 //!
 //! The engine must be known before COMMAND starts, because its options depend on it. A drill of a plain process must not
 //! call any engine.
 
 mod run_command;
 mod script;
+mod server;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -59,6 +60,8 @@ pub(crate) struct Placement {
     pub(crate) copies: usize,
     /// Whether any line on stdout is a success.
     pub(crate) is_judged_by_stream: bool,
+    /// Whether the container is that of `--server`. Its words are then still quoted for the shell.
+    pub(crate) is_server: bool,
 }
 
 /// How COMMAND starts its container.
@@ -74,6 +77,12 @@ pub(crate) struct ContainerCommand {
 pub(crate) struct ContainerService {
     pub(super) engine: LaunchEngine,
     run: Option<RunCommand>,
+}
+
+pub(super) struct Commands {
+    pub(super) first: String,
+    /// Starts the same container again. `None` if each start creates a new one.
+    pub(super) after_kill: Option<String>,
 }
 
 impl ContainerCommand {
@@ -96,6 +105,7 @@ impl ContainerCommand {
 
     pub(crate) fn connect(self, user: Option<&User>) -> Result<ContainerService> {
         let words = match &self.run {
+            Some(run) if run.is_server => shlex::split(&run.engine_words.join(" ")).unwrap_or_default(),
             Some(run) => run.engine_words.clone(),
             None => vec![self.engine.program().into()],
         };
@@ -104,10 +114,14 @@ impl ContainerCommand {
 }
 
 impl ContainerService {
-    /// The shell command with drill's `options`. `None` for a script, which reads them from [`OPTIONS_VARIABLE`].
-    pub(super) fn command_with(&self, options: &[String]) -> Result<Option<String>> {
+    /// The shell commands with drill's `options`. `None` for a script, which reads them from [`OPTIONS_VARIABLE`].
+    pub(super) fn commands_with(&self, options: &[String], group: &str) -> Result<Option<Commands>> {
         if let Some(run) = &self.run {
-            return Ok(Some(shlex::try_join(run.with_options(options).iter().map(String::as_str))?));
+            if run.is_server {
+                return server::commands(run, options, group).map(Some);
+            }
+            let first = shlex::try_join(run.with_options(options).iter().map(String::as_str))?;
+            return Ok(Some(Commands { first, after_kill: None }));
         }
         if let Some(option) = options.iter().find(|option| option.contains(char::is_whitespace)) {
             bail!(Usage(format!("${OPTIONS_VARIABLE} cannot hold {option:?}; use a path without spaces")));

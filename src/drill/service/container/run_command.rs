@@ -9,6 +9,9 @@ const LONG_SWITCHES: &str = "detach disable-content-trust env-host help http-pro
     no-hostname no-hosts oom-kill-disable passwd privileged publish-all quiet read-only read-only-tmpfs replace rm rmi \
     rootfs sig-proxy tls-verify tty unsetenv-all use-api-socket";
 const SHORT_SWITCHES: &str = "diPqt";
+/// A usual command line for a server has these. drill names, reaches, restarts and removes that container itself.
+const SET_FOR_SERVER: [&str; 10] =
+    ["-d", "--detach", "--rm", "--name", "--restart", "-p", "--publish", "-P", "--publish-all", "--expose"];
 /// They use containers whose network and cgroup are already decided.
 const OTHER_SUBCOMMANDS: [&str; 4] = ["compose", "start", "exec", "attach"];
 const USE_RUNNING_CONTAINER: &str =
@@ -21,6 +24,7 @@ pub(super) struct RunCommand {
     pub(super) engine_words: Vec<String>,
     /// What follows `run`, without the options that drill sets.
     arguments: Vec<String>,
+    pub(super) is_server: bool,
 }
 
 struct RunOption {
@@ -49,8 +53,11 @@ impl RunCommand {
         let mut arguments = Vec::new();
         let mut rest = &command[position + 1..];
         while rest.first().is_some_and(|word| word.starts_with('-') && word != "--") {
+            let earlier = options.len();
             let (words, later) = rest.split_at(read_option(rest, &mut options).min(rest.len()));
-            if !options.last().is_some_and(RunOption::is_set_by_drill) {
+            if placement.is_server && options.last().is_some_and(|option| SET_FOR_SERVER.contains(&&*option.name)) {
+                options.truncate(earlier);
+            } else if !options.last().is_some_and(RunOption::is_set_by_drill) {
                 arguments.extend_from_slice(words);
             }
             rest = later;
@@ -58,7 +65,7 @@ impl RunCommand {
         arguments.extend_from_slice(rest);
 
         check_options(&options, engine, placement)?;
-        Ok(Some(Self { engine, engine_words, arguments }))
+        Ok(Some(Self { engine, engine_words, arguments, is_server: placement.is_server }))
     }
 
     /// The user's options come last, so that their variables win.
@@ -159,7 +166,9 @@ fn check_options(options: &[RunOption], engine: EngineName, placement: Placement
 }
 
 fn network_advice(placement: Placement) -> &'static str {
-    if placement.has_private_lab {
+    if placement.is_server {
+        "remove it, because drill gives the server its network"
+    } else if placement.has_private_lab {
         "remove it, and reach other servers on 127.0.0.1 with drill's --forward PORT"
     } else {
         "remove it to use this host's network, or start the container yourself and give drill --container NAME"
@@ -180,8 +189,14 @@ impl RunOption {
 mod tests {
     use super::*;
 
-    const PLACEMENT: Placement =
-        Placement { has_private_lab: true, has_target: false, jobs: 2, copies: 1, is_judged_by_stream: false };
+    const PLACEMENT: Placement = Placement {
+        has_private_lab: true,
+        has_target: false,
+        jobs: 2,
+        copies: 1,
+        is_judged_by_stream: false,
+        is_server: false,
+    };
 
     fn parse(line: &str) -> Result<Option<RunCommand>, Usage> {
         RunCommand::parse(&shlex::split(line).unwrap(), PLACEMENT)

@@ -1,0 +1,64 @@
+//! What `drill --etcd` and `drill --server` do before their first lab: get root, and reach the container engine.
+
+use std::process::ExitCode;
+
+use anyhow::{Result, bail};
+use nix::unistd::geteuid;
+
+use crate::cleanup::work::WorkDirectory;
+use crate::cli::args::DrillArgs;
+use crate::cli::{out, sudo_drill};
+use crate::drill::{ContainerCommand, Judge, Launch, Options, Placement};
+use crate::lab;
+use crate::linux::process::privilege::Privilege;
+use crate::linux::remedy;
+use crate::linux::rights::{Capability, Rights, has_no_new_privs};
+
+/// `None` if this process has the privileges. Otherwise it repeats the drill through sudo, and returns the exit code.
+/// `option` needs root for `purpose`.
+pub(super) fn repeat_as_root(option: &str, purpose: &str) -> Result<Option<ExitCode>> {
+    if Rights::read()?.has(Capability::SysAdmin) {
+        return Ok(None);
+    }
+    if !geteuid().is_root() && !has_no_new_privs() {
+        return sudo_drill::run_as_root(option, purpose).map(Some);
+    }
+    let needed = remedy::requirement(Capability::SysAdmin);
+    bail!(remedy::denied(format!("{option} needs {needed} for {purpose}"), Capability::SysAdmin));
+}
+
+/// `None` if the service is a plain process.
+pub(super) fn find_container(
+    args: &DrillArgs,
+    options: &Options,
+    has_private_lab: bool,
+    has_rounds_with_one_copy: bool,
+) -> Result<Option<ContainerCommand>> {
+    let command: Vec<_> = args.command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    let placement = Placement {
+        has_private_lab,
+        has_target: !options.selectors.is_empty(),
+        jobs: options.jobs,
+        copies: if args.pair.leads.is_some() { 2 } else { 1 },
+        is_judged_by_stream: has_rounds_with_one_copy
+            && matches!(options.judge, None | Some(Judge::Lines))
+            && options.patterns.ok.is_none(),
+        is_server: false,
+    };
+    ContainerCommand::find(&command, args.engine, placement)
+}
+
+pub(super) fn launch(privilege: Privilege, container: Option<ContainerCommand>) -> Result<Launch> {
+    let Some(container) = container else { return Ok(Launch { privilege, container: None }) };
+    // Root's Podman needs its capabilities, and access to root's Docker is worth as much.
+    let privilege = if privilege.user().is_none() && geteuid().is_root() { Privilege::Kept } else { privilege };
+    Ok(Launch { container: Some(container.connect(privilege.user())?), privilege })
+}
+
+/// Removes the labs of killed drills, and warns of what the new ones share.
+pub(super) fn prepare_for_labs(args: &DrillArgs) {
+    if args.jobs() > 1 && !args.own_server.forward.is_empty() {
+        out::note("all jobs share the servers of --forward; use $PLAYDEAD_JOB to give each its own database");
+    }
+    out::notes(&lab::remove_abandoned(WorkDirectory::of_command));
+}

@@ -1,0 +1,86 @@
+//! Starts the etcd cluster of a private lab.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use anyhow::{Result, bail};
+
+use super::client_port::ClientPort;
+use super::forward::Forward;
+use super::private::PrivateLab;
+use crate::cluster::{Node, lab_nodes, wait_for_lab_with};
+use crate::lab::{self, Certificates, Options, Role};
+
+const MEMBERS: u8 = 3;
+/// Without it, a member that returns from a partition forces an election, which would disturb the next round.
+const PRE_VOTE: &str = "--pre-vote=true";
+
+/// How the lab differs from the default. It applies to every round.
+pub(crate) struct LabConditions {
+    pub(crate) binary: Option<PathBuf>,
+    pub(crate) has_tls: bool,
+    pub(crate) has_auth: bool,
+    pub(crate) has_host_names: bool,
+    /// For every member. They override the lab's own.
+    pub(crate) flags: Vec<String>,
+    pub(crate) forwards: Vec<Forward>,
+}
+
+pub(super) struct PrivateCluster {
+    pub(super) lab: Arc<PrivateLab>,
+    pub(super) client_port: ClientPort,
+}
+
+impl LabConditions {
+    pub(crate) fn member_names() -> Vec<String> {
+        (1..=MEMBERS).map(|number| Role::Etcd(number).to_string()).collect()
+    }
+
+    /// Fails if etcd is missing or rejects a flag.
+    pub(crate) fn etcd_version(&self) -> Result<Option<String>> {
+        Ok(lab::find_etcd(self.binary.as_deref(), &self.flags)?.version)
+    }
+}
+
+/// The labs of several jobs start at once, so each one's own check would still find enough space.
+pub(crate) fn check_space_for_labs(count: usize) -> Result<()> {
+    match lab::check_disk_space(count * usize::from(MEMBERS)) {
+        Err(error) if count > 1 => bail!("{error:#}, or use fewer --jobs"),
+        result => result,
+    }
+}
+
+impl PrivateCluster {
+    pub(super) fn start(conditions: &LabConditions, copies: u8) -> Result<Self> {
+        let mut private = PrivateLab::reserve(MEMBERS, copies)?;
+        let options = Options {
+            layout: private.layout.clone(),
+            heartbeat: None,
+            etcd: conditions.binary.clone(),
+            etcd_flags: [vec![PRE_VOTE.into()], conditions.flags.clone()].concat(),
+        };
+        let mut client_port =
+            ClientPort { tls: None, has_auth: conditions.has_auth, has_host_names: conditions.has_host_names };
+        if conditions.has_tls {
+            client_port.tls = Some(Certificates::issue(&options.layout)?);
+        }
+
+        let never = AtomicBool::new(false);
+        let made = lab::up_with_flags(&options, &|member| client_port.flags(member), &never)?;
+        private.start_relays(&conditions.forwards)?;
+        // The advice around the cause is for a lab that stays.
+        wait_for_lab_with(private.name(), &client_port.access()?, &made, &never)
+            .map_err(|error| made.check_members().err().unwrap_or(error))?;
+        Ok(Self { lab: Arc::new(private), client_port })
+    }
+
+    /// The members among them have drill's certificate and password.
+    pub(super) fn nodes(&self) -> Result<Vec<Node>> {
+        let mut nodes = lab_nodes(Some(self.lab.name()))?;
+        for member in nodes.iter_mut().filter(|node| node.is_member()) {
+            member.access = self.client_port.access()?;
+        }
+        Ok(nodes)
+    }
+}

@@ -13,7 +13,7 @@ from .catalog import PROGRAMS, ROUNDS
 DEFAULT_JOBS = 6
 DEFAULT_RUNS = 2
 DESCRIPTION = """\
-Runs two copies of each program in examples/leaders through every round of
+Runs two copies of each program in examples/leaders through six rounds of
 `playdead drill --etcd --leads`, and through the same rounds with real failures.
 Prints the results as a table. If the records cover every program and round, a
 run that exits with 0 also replaces the tables in docs/evidence/etcd-leaders.md.

@@ -29,7 +29,9 @@ test_bad_options_are_refused() {
   is_refused 'needs --etcd' 127.0.0.1:1 --kinds leader-blips -- true
   is_refused 'two containers' --etcd --leads true -- docker run --name app app
   is_refused 'is empty' --etcd --leads ' ' -- true
-  is_refused '--leads' 127.0.0.1:1 --leads true -- true
+  is_refused 'needs --server' --etcd --leads true --kinds server-restart -- true
+  is_refused '--leads needs --etcd or --server COMMAND instead of PEER' 127.0.0.1:1 --leads true -- true
+  is_refused '--leads needs --etcd or --server' --leads true
   is_refused '--leads' --etcd --ready true -- true
   is_refused 'COMMAND' --etcd --leads true --request true
   for check in --always --when-alone; do is_refused 'add --request' --etcd --leads true $check true -- true; done
@@ -39,9 +41,10 @@ test_bad_options_are_refused() {
 rounds_of() { playdead drill --etcd --leads true --dry-run --json "$@" -- true | jq -r '[.plan[].text] | join(",")'; }
 
 test_the_default_rounds_depend_on_a_request() {
-  local six=leader-cut-off,leader-no-quorum,leader-frozen,standby-cut-off,both-alone,leader-blips
-  [ "$(rounds_of)" = $six ]
-  [[ $(rounds_of --request true --always true) == "no fault,dead-process,"*",start-alone,$six" ]]
+  local pairs=leader-cut-off,leader-no-quorum,leader-frozen,standby-cut-off,both-alone,leader-blips
+  pairs+=,both-forgotten,leader-restarts,three-copies
+  [ "$(rounds_of)" = $pairs ]
+  [[ $(rounds_of --request true --always true) == "no fault,dead-process,"*",start-alone,$pairs" ]]
   [ "$(rounds_of --request true --kinds both-alone,Both-Alone)" = both-alone ]
   [ "$(rounds_of --kinds leader-blips,dead-host)" = 'no fault,dead-host,leader-blips' ]
 }
@@ -88,16 +91,19 @@ END
   drill 0 "${pair[@]}" --jobs 6 --etcd-tls --etcd-auth --setup 'touch "$PLAYDEAD_WORK/starts"' -- sh -e start.sh
   # After a timeout, the agent uses two members, and leader-no-quorum has two turns.
   turns=$(jq '.rounds | length' drill.json)
-  holds '[.rounds[0, 1, -4, -3, -2, -1].kind] ==
-    ["leader-cut-off", "leader-no-quorum", "leader-frozen", "standby-cut-off", "both-alone", "leader-blips"]'
-  holds '.rounds[1:-4] | all(.kind == "leader-no-quorum") and (map(.members[0]) | unique | length) == length'
+  holds '[.rounds[0, 1].kind, .rounds[-7:][].kind] == ["leader-cut-off", "leader-no-quorum", "leader-frozen",
+    "standby-cut-off", "both-alone", "leader-blips", "both-forgotten", "leader-restarts", "three-copies"]'
+  holds '.rounds[1:-7] | all(.kind == "leader-no-quorum") and (map(.members[0]) | unique | length) == length'
   holds 'all(.rounds[]; .code == "ok" and .ttl_ms == 6000 and .both_led_ms == 0 and .copies[].exits == [])'
-  holds 'all(.rounds[:-1][]; .takeover_after_kill_ms > 3000)'
-  holds '.rounds[-4].copies[0].each_second | test("^L+\\|-{7,}\\|")'
+  holds 'all(.rounds[] | select(.kind != "leader-blips"); .takeover_after_kill_ms > 3000)'
+  holds '.rounds[-7].copies[0].each_second | test("^L+\\|-{7,}\\|")'
+  holds '.rounds[-1].copies | length == 3 and (.[1].each_second | test("^\\.+\\|\\.+-{10,}\\|"))'
 
   [ "$(grep -c ' copy1 copy1 10.77.0.21 x copy1$' starts)" = "$turns" ]
   [ "$(grep -c ' copy2 copy2 10.77.0.22 x copy1 copy2$' starts)" = "$turns" ]
-  [ "$(grep -c ' xx copy1 copy2$' starts)" = $((turns - 1)) ]
+  [ "$(grep -c ' copy3 copy3 10.77.0.23 x copy1 copy2 copy3$' starts)" = 1 ]
+  # Each round but leader-blips ends with a restart, and the last two rounds have one more.
+  [ "$(grep -c ' xxx* copy1 copy2' starts)" = $((turns + 1)) ]
   [ "$(cut -d ' ' -f 1 starts | sort -u | xargs)" = '1 2 3 4 5 6' ]
   has_left_nothing
 }

@@ -31,6 +31,7 @@ testkit::shell_modules!(
     drill_leads,
     drill_own_cluster,
     drill_rounds,
+    drill_server,
     follower,
     guide,
     json_fields,

@@ -6,6 +6,6 @@ use crate::rig::engines::Machine;
 
 testkit::shell_tests!(run_with_engines);
 
-fn run_with_engines(script: &Script) {
+pub(crate) fn run_with_engines(script: &Script) {
     Machine::with(&["user", "docker"]).run_script(script);
 }

@@ -67,7 +67,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::record::outcome::{CacheSign, Moment};
+    use crate::record::outcome::{CacheSign, Moment, untested};
 
     fn round(kind: &'static str, outcome: &Outcome) -> RoundReport {
         RoundReport { kind, ..RoundReport::default() }.with_outcome(outcome.clone())
@@ -88,6 +88,7 @@ mod tests {
             (Outcome::WatchesOwnKeys, [true; 4]),
             (Outcome::NotUsed, [true; 4]),
             (Outcome::WatchCancelled, [false; 4]),
+            (Outcome::OfPair(untested(NO_CONNECTION, "").reason("none")), [true, false, true, false]),
         ] {
             for (gate, is_skipped) in gates.iter().zip(skips) {
                 let report = gate.apply(round("start-alone", &outcome));

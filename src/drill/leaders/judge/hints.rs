@@ -12,6 +12,7 @@ impl PairRecording {
     pub(super) fn hint_for_overlap(&self, start: Duration) -> String {
         let plan = self.failure;
         let is_before_kill = start < self.kill.start;
+        let is_within_ttl = start.saturating_sub(self.fault.start) < self.ttl;
         if start >= self.kill.end {
             let lock = self.wording("the copy's key still exists", "the copy really has it");
             format!("after waiting for the lock, check that {lock}; {STALE_MARKER}")
@@ -21,7 +22,7 @@ impl PairRecording {
             format!(
                 "the lock of an earlier run can expire, so campaign with a new identity after each start; {STALE_MARKER}"
             )
-        } else if is_before_kill && plan.restarts_server_at_once() {
+        } else if is_within_ttl && plan.restarts_server_at_once() {
             "a restart of the server can free the lock at once; stop leading by a local timer, and make the winner wait \
              until the former leader's timer has run out"
                 .into()

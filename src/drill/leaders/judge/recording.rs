@@ -164,6 +164,10 @@ impl CopyRecording {
         self.absences.last().is_some_and(|absence| absence.span.end == NEVER)
     }
 
+    pub(crate) fn is_frozen(&self) -> bool {
+        self.absences.last().is_some_and(|absence| absence.is_freeze && absence.span.end == NEVER)
+    }
+
     pub(super) fn counts(&self, check: &Check) -> bool {
         !self.absences.iter().any(|absence| absence.with_grace().overlaps(check.span))
     }

@@ -48,6 +48,10 @@ impl PairRound<'_> {
     }
 
     fn supervise(&mut self, copy: usize) -> Result<()> {
+        // A fatal signal, such as that of an alarm, ends even a frozen process. Its supervisor would be frozen too.
+        if self.journal.lock().copies[copy].is_frozen() {
+            return Ok(());
+        }
         let now = self.journal.now();
         if let Some(exit) = self.copies[copy].take_exit()? {
             let recorded = &mut self.journal.lock().copies[copy];

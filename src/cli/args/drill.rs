@@ -8,8 +8,8 @@ use std::time::Duration;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Arg, Args, ValueEnum};
 
-use super::common::{ADVANCED, PlaceArgs, TlsArgs};
-use super::drill_lab::{DrillLabArgs, ETCD};
+use super::common::{PlaceArgs, TlsArgs};
+use super::drill_lab::DrillLabArgs;
 use super::drill_leads::{DrillLeadsArgs, check_command};
 use super::drill_server::{DrillServerArgs, SERVER};
 use super::list::{List, ListParser, Trimmed, entries};
@@ -26,12 +26,17 @@ use crate::fault::{
 use crate::id::ProcessId;
 
 const CLIENT: &str = "Client";
-const FILTERS: &str = "Traffic filters";
+const FILTERS: &str = "Traffic filters and safety checks";
 
 const EXAMPLES: &str = "Examples:
   playdead drill --etcd --jobs 4 --every 500ms --request ./works.sh -- ./service
-  playdead drill --etcd --jobs 6 --leads ./is-leader.sh -- ./service
+  playdead drill --server 'redis-server --protected-mode no --dir $PLAYDEAD_WORK' \\
+    --ttl 10s --leads ./is-leader.sh -- ./service
   playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client";
+
+const PEER_LONG_HELP: &str = "\
+Server that appears to fail, as HOST:PORT or any peer of a fault. dead-process and hung-process need a port. A role, \
+such as leader, is resolved again for each round.";
 
 const KINDS_HELP: &str = "Failures to test, e.g. dead-host,power-cycle";
 const KINDS_DETAILS: &str = "\
@@ -41,10 +46,15 @@ forgotten drops the packets of open connections, like a NAT that has lost its st
 command or service keeps no connection between operations. power-cycle is a host that hangs, dies and returns without \
 its connections. `playdead explain KIND` describes each of these failures.
 
+--server adds two rounds to the default. In start-alone, the client starts while the server is dead; it may wait, but \
+must not exit. In dead-behind-proxy, the server is dead, and its ports accept each connection and close it at once.
+
 --etcd has its own rounds. By default, it runs all except restore in the private cluster, and those up to all-restart \
 on your own cluster. It leaves out all-restart if a member without its own kill command would lose its data, as on a \
 tmpfs. long-outage and restore need the private cluster. The start rounds need COMMAND, and always run last:";
-const PAIR_KINDS: &str = "--leads adds these rounds with two copies. Without --request, only they run by default:";
+const PAIR_KINDS: &str = "\
+--leads has its own rounds, in which the server is that of --server, or etcd. Only they run by default, unless you \
+combine --etcd with --request:";
 
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
@@ -52,10 +62,8 @@ const PAIR_KINDS: &str = "--leads adds these rounds with two copies. Without --r
 #[command(mut_args(strict::described(strict::DRILL)), mut_args(let_last_value_win))]
 pub(crate) struct DrillArgs {
     /// Server that appears to fail, as HOST:PORT.
-    ///
-    /// Accepts the same peers as a fault; see `playdead dead-host --help`. dead-process and hung-process need a port.
-    /// A role, such as leader, is resolved again for each round.
-    #[arg(value_name = "PEER", required_unless_present_any = ["etcd", "server", "leads"], value_parser = ListParser(parse_peers))]
+    #[arg(value_name = "PEER", required_unless_present_any = ["etcd", "server", "leads"])]
+    #[arg(value_parser = ListParser(parse_peers), long_help = PEER_LONG_HELP)]
     peers: Vec<List<PeerSpec>>,
     /// The client or service (after --). Runs here, unless --inside is given.
     #[arg(last = true, required_unless_present_any = ["request", "leads"], value_name = "COMMAND")]
@@ -86,12 +94,12 @@ pub(crate) struct DrillArgs {
     /// Each round gets its own `--scope command`, so the fault must be in the namespace where COMMAND runs. The clients
     /// must not bind the same port or share data. Cannot be used with --request or another scope.
     ///
-    /// With --etcd, --request is allowed, but your own cluster is not. Each job has its own private cluster, copy of
-    /// the service, loopback and `$PLAYDEAD_WORK`. Fixed ports are fine, but fixed paths are not, because one copy
-    /// could answer for another. Each copy sees only its job's rounds, so damage that builds up may show only with one
-    /// job.
+    /// With --server or the private cluster of --etcd, --request is allowed. Each job has its own server or cluster,
+    /// copy of the service, loopback and `$PLAYDEAD_WORK`. Fixed ports are fine, but fixed paths are not, because one
+    /// copy could answer for another. Each copy sees only its job's rounds, so damage that builds up may show only with
+    /// one job. Your own etcd cluster allows only one job.
     ///
-    /// With --leads, each job runs two copies, so use fewer jobs for a heavy service.
+    /// With --leads, each job runs two or three copies, so use fewer jobs for a heavy service.
     #[arg(short, long, value_name = "N", hide_short_help = true)]
     pub(crate) jobs: Option<NonZeroUsize>,
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "KIND", value_delimiter = ',')]
@@ -170,13 +178,13 @@ pub(crate) struct DrillArgs {
     /// Save a record of the run in this new or empty directory.
     ///
     /// It contains the report in summary.md, junit.xml with one test case per round, timeline.svg, and the output of
-    /// the client.
+    /// the client and of --server.
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
     /// Print the rounds and their rules without running them.
     ///
-    /// For power-cycle, this omits the hung-process fault that comes first. Roles show their current nodes. With
-    /// --etcd, only the rounds are listed.
+    /// For power-cycle, this omits the hung-process fault that comes first. Roles show their current nodes. With --etcd
+    /// or --server, only the rounds are listed.
     #[arg(long, hide_short_help = true)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
@@ -202,20 +210,21 @@ pub(crate) struct DrillArgs {
     /// The service must work again within 15s (--max-gap) of losing a member. If it loses all members, it must stay up,
     /// and work again within that limit after the heal. --kinds describes the rounds. COMMAND must work a second time,
     /// because drill restarts the service for the start rounds, and after a round that has left it broken.
-    #[arg(long, value_name = "URL", num_args = 0..=1, value_parser = etcd_url, help_heading = ETCD)]
+    #[arg(long, value_name = "URL", num_args = 0..=1, value_parser = etcd_url, help_heading = SERVER)]
     #[arg(conflicts_with_all = ["peers", "delay", "with", "connects_to"])]
     #[expect(clippy::option_option, reason = "that is how clap declares an optional value")]
     pub(crate) etcd: Option<Option<String>>,
     /// Shell command to run once before the service, e.g. to create keys.
     ///
-    /// It runs on the healthy cluster, once per job, with the same variables and user as the checks. drill exits with 1
-    /// if it fails or exceeds --timeout. Background processes in its process group end with it. drill never revokes its
-    /// leases.
+    /// It runs once per job, when the server or the cluster is up, with the same variables and user as the checks.
+    /// drill exits with 1 if it fails or exceeds --timeout. Background processes in its process group end with it.
+    /// drill never revokes its etcd leases.
     ///
-    /// Use it for the commands of a start script that need etcd, because start-alone runs that script without etcd.
+    /// Use it for the commands of a start script that need the server or etcd, because start-alone runs that script
+    /// without them.
     ///
-    /// With --leads, it runs on copy1's host before each round with two copies, and copy2 gets a copy of the files that
-    /// it leaves in `$PLAYDEAD_WORK`.
+    /// With --leads, it runs on copy1's host before each round of --leads, and copy2 gets a copy of the files that it
+    /// leaves in `$PLAYDEAD_WORK`.
     #[arg(long, value_name = "COMMAND", value_parser = check_command, help_heading = SERVER, hide_short_help = true)]
     pub(crate) setup: Option<String>,
     /// Shell command that must succeed whenever etcd has a quorum.
@@ -223,15 +232,15 @@ pub(crate) struct DrillArgs {
     /// For example, check that the service never claims a lock that etcd has given away. Failures during an election or
     /// a restart do not count. Once drill has stopped the service or ended its lease, they do not count until the
     /// service works again.
-    #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
-    #[arg(conflicts_with_all = ["peers", "server"])]
+    #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = SERVER)]
+    #[arg(conflicts_with_all = ["peers", "server"], hide_short_help = true)]
     pub(crate) always: Option<String>,
-    /// Shell command that must succeed once all members are lost.
+    /// Shell command that must succeed once all etcd members are lost.
     ///
     /// For example, check that a primary has stopped taking writes. It must succeed in all-refused, all-silent and
     /// long-outage, from the limit (15s, or --max-gap) until the heal. The service's lease should therefore be shorter
     /// than the limit.
-    #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = ETCD)]
+    #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = SERVER)]
     #[arg(conflicts_with_all = ["peers", "server"], hide_short_help = true)]
     pub(crate) when_alone: Option<String>,
     /// Engine of a start script's image.
@@ -239,6 +248,8 @@ pub(crate) struct DrillArgs {
     /// A script starts an image with `exec docker run $PLAYDEAD_CONTAINER_OPTIONS IMAGE`, without quotes. drill finds
     /// the engine by reading COMMAND and the script that it names. Use this option if the call is elsewhere, such as in
     /// a Makefile or a second script.
+    ///
+    /// This option applies to the service, not to --server.
     #[arg(long, value_enum, ignore_case = true, requires = "command", help_heading = SERVER, hide_short_help = true)]
     pub(crate) engine: Option<EngineName>,
     #[command(flatten)]
@@ -301,14 +312,14 @@ pub(crate) struct DrillArgs {
     /// Run COMMAND as this user, without capabilities.
     ///
     /// By default, COMMAND runs as the user who invoked sudo or playdead. With this option or --privileged, it does not
-    /// get your PATH and variables. Without --etcd, both options need a sudo prefix.
+    /// get your PATH and variables. Without --etcd or --server, both options need a sudo prefix.
     #[arg(long, value_name = "USER", help_heading = CLIENT, hide_short_help = true)]
     pub(crate) user: Option<String>,
     /// Run COMMAND with playdead's privileges.
     #[arg(long, conflicts_with = "user", help_heading = CLIENT, hide_short_help = true)]
     pub(crate) privileged: bool,
     #[arg(long, value_name = "PROGRAM", value_parser = parse_scope, help = SCOPE_HELP, long_help = SCOPE_LONG_HELP)]
-    #[arg(help_heading = FILTERS)]
+    #[arg(help_heading = FILTERS, hide_short_help = true)]
     scope: Option<ProgramScope>,
     /// Only traffic between the peers and these addresses.
     ///
@@ -328,10 +339,10 @@ pub(crate) struct DrillArgs {
     #[arg(help_heading = FILTERS, hide_short_help = true)]
     connects_to: Option<Vec<List<Ports>>>,
     /// Allow blocking your SSH connection, default gateway or DNS server.
-    #[arg(long, help_heading = ADVANCED, hide_short_help = true)]
+    #[arg(long, help_heading = FILTERS, hide_short_help = true)]
     allow_lockout: bool,
     /// Allow targeting a container that uses the host's network.
-    #[arg(long, help_heading = ADVANCED, hide_short_help = true)]
+    #[arg(long, help_heading = FILTERS, hide_short_help = true)]
     allow_host_network: bool,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
@@ -409,13 +420,13 @@ impl DrillArgs {
             }
             if has_leads && self.pair.ttl.is_none() {
                 return Err(Usage(
-                    "--leads with --server needs --ttl, the longest time for which the server keeps a silent leader's lock"
+                    "--leads with --server needs --ttl, the longest time that the server keeps a silent leader's lock"
                         .into(),
                 ));
             }
             if has_leads && self.request.is_some() {
                 return Err(Usage(
-                    "with --server, --request tests one copy and --leads two; run a drill for each".into(),
+                    "with --server, --request and --leads cannot be combined; run a drill for each".into(),
                 ));
             }
         }

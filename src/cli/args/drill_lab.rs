@@ -4,16 +4,15 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::drill_server::SERVER;
 use crate::drill::{Forward, LabConditions};
 use crate::error::Usage;
-
-pub(super) const ETCD: &str = "Loss of etcd";
 
 // clap waives `requires = "etcd"` beside a peer or `--server`, because those conflict with `--etcd`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DrillLabArgs {
     /// etcd executable for the private cluster [default: system etcd].
-    #[arg(long, value_name = "PATH", requires = "etcd", help_heading = ETCD, hide_short_help = true)]
+    #[arg(long, value_name = "PATH", requires = "etcd", help_heading = SERVER, hide_short_help = true)]
     #[arg(conflicts_with_all = ["peers", "server"])]
     etcd_binary: Option<PathBuf>,
     /// Make the private cluster require TLS and a client certificate.
@@ -22,28 +21,28 @@ pub(crate) struct DrillLabArgs {
     /// `ETCDCTL_CERT` and `ETCDCTL_KEY`, and https:// URLs in `ETCDCTL_ENDPOINTS`. `ETCD_ENDPOINTS` has no scheme.
     ///
     /// The keys are made for this drill, and local users can read them.
-    #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
+    #[arg(long, requires = "etcd", help_heading = SERVER, hide_short_help = true)]
     #[arg(conflicts_with_all = ["peers", "server"])]
     etcd_tls: bool,
     /// Make the private cluster require a user name and password.
     ///
     /// The service and the checks get `ETCDCTL_USER` and `ETCDCTL_PASSWORD`. The members lose their tokens in
     /// all-restart, so the service must log in again.
-    #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
+    #[arg(long, requires = "etcd", help_heading = SERVER, hide_short_help = true)]
     #[arg(conflicts_with_all = ["peers", "server"])]
     etcd_auth: bool,
-    /// Give the service host names, each with an IPv4 and an IPv6 address.
+    /// Use host names for etcd, each with an IPv4 and an IPv6 address.
     ///
     /// The endpoints are then etcd1:2379 and so on. A client that tries each address in turn can take longer to give up
     /// on a member.
-    #[arg(long, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
+    #[arg(long, requires = "etcd", help_heading = SERVER, hide_short_help = true)]
     #[arg(conflicts_with_all = ["peers", "server"])]
     etcd_host_names: bool,
     /// Pass this flag to each member, e.g. --etcd-flag=--max-txn-ops=256.
     ///
     /// Write the flag with its dashes, and join its value with `=`. Repeat the option for each flag.
-    #[arg(long, value_name = "FLAG", allow_hyphen_values = true, requires = "etcd", help_heading = ETCD, hide_short_help = true)]
-    #[arg(conflicts_with_all = ["peers", "server"])]
+    #[arg(long, value_name = "FLAG", allow_hyphen_values = true, requires = "etcd", help_heading = SERVER)]
+    #[arg(conflicts_with_all = ["peers", "server"], hide_short_help = true)]
     etcd_flag: Vec<String>,
 }
 

@@ -17,16 +17,16 @@ const ANY: &[Coordinator] = &[Etcd, Server];
 #[rustfmt::skip]
 static PLANS: &[PairPlan] = &[
     row("leader-cut-off",   ANY,       Leader,  &[CutOffFromAll, AwaitTakeover, Heal],                                    Takeover,          "the leader silently loses the server and the other copy"),
-    row("leader-no-quorum", &[Etcd],   Leader,  &[CutOffWithMember, AwaitTakeover, RequireMemberUse, Heal],               Takeover,          "the leader can reach only one member, which has no quorum (--etcd)"),
+    row("leader-no-quorum", &[Etcd],   Leader,  &[CutOffWithMember, AwaitTakeover, RequireMemberUse, Heal],               Takeover,          "the leader reaches only a member without a quorum (--etcd only)"),
     row("leader-frozen",    ANY,       Leader,  &[Freeze, AwaitTakeover, Thaw],                                           Takeover,          "the leader is frozen until the standby has taken over"),
     row("standby-cut-off",  ANY,       Standby, &[CutOff, Outlast(1), Heal],                                              TakeoverAfterKill, "the standby loses the server for longer than the TTL"),
     row("both-alone",       ANY,       Both,    &[KillCoordinator, Outlast(2), StartCoordinator],                         TakeoverAfterKill, "the server is really down for two TTLs and 5s"),
     row("leader-blips",     ANY,       Leader,  &[Blip, Watch(2), Heal],                                                  NoTakeover,        "the server refuses the leader for 0.2s of every 2.8s"),
-    row("server-restart",   &[Server], Both,    &[KillCoordinator, StartCoordinator],                                     TakeoverAfterKill, "the server is killed and started at once (--server)"),
-    row("cut-and-restart",  &[Server], Leader,  &[CutOffFromAll, KillCoordinator, StartCoordinator, AwaitTakeover, Heal], Takeover,          "the same, while the leader is cut off (--server)"),
-    row("both-forgotten",   ANY,       Both,    &[Forget],                                                                TakeoverAfterKill, "both copies' open connections go silent for good"),
-    row("leader-restarts",  ANY,       Leader,  &[Kill, Start],                                                           TakeoverAfterKill, "the leader is killed, and starts again at once"),
-    row("three-copies",     ANY,       Standby, &[AddCopy, Kill, Outlast(1), Start],                                      TakeoverAfterKill, "a third copy starts, and the first standby is killed"),
+    row("server-restart",   &[Server], Both,    &[KillCoordinator, StartCoordinator],                                     TakeoverAfterKill, "the server is killed and restarted at once (--server only)"),
+    row("cut-and-restart",  &[Server], Leader,  &[CutOffFromAll, KillCoordinator, StartCoordinator, AwaitTakeover, Heal], Takeover,          "server-restart while the leader is cut off (--server only)"),
+    row("both-forgotten",   ANY,       Both,    &[Forget],                                                                TakeoverAfterKill, "both copies' open connections go silent, but new ones work"),
+    row("leader-restarts",  ANY,       Leader,  &[Kill, Start],                                                           TakeoverAfterKill, "the leader is killed and restarted at once"),
+    row("three-copies",     ANY,       Standby, &[AddCopy, Kill, Outlast(1), Start],                                      TakeoverAfterKill, "copy3 starts, and the first standby is killed"),
 ];
 
 /// What holds the leader's lock.

@@ -291,8 +291,8 @@ Examples:
     /// works, injects the fault, heals it after --down, and waits until it works again. drill calls sudo itself,
     /// and runs COMMAND with your user, PATH and environment.
     ///
-    /// With --etcd, drill needs no PEER. It starts a private cluster, and tests a service against the loss of a member,
-    /// of the quorum and of all members. COMMAND may be `docker run IMAGE` or `podman run IMAGE`. In a start script,
+    /// With --server or --etcd, drill needs no PEER. It starts your server or an etcd cluster in a private lab, and
+    /// tests a service against its loss. COMMAND may be `docker run IMAGE` or `podman run IMAGE`. In a start script,
     /// write `docker run $PLAYDEAD_CONTAINER_OPTIONS IMAGE`.
     ///
     /// A long-running client prints a line per operation. By default, a line on stdout is a success and a line on

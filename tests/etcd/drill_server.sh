@@ -135,6 +135,26 @@ test_a_server_that_does_not_start_gets_its_output_and_the_cure() {
 }
 
 # tier: slow
+test_a_server_that_escapes_the_kill_ends_the_drill() {
+  elsewhere=$(findmnt -nt cgroup2 -o TARGET | sed -n 1p)/playdead-test-$RANDOM$RANDOM.scope
+  echo "$elsewhere" >>"$ISOLATE_CGROUPS"
+  mkdir "$elsewhere"
+  ends 1 playdead drill --server "echo \$\$ >$elsewhere/cgroup.procs; $redis --daemonize yes --pidfile ''" --privileged \
+    --ttl 4s --leads "$leads_by_pid" --kinds server-restart -- ./redis_clients.py trusts-timer
+  says 'still listens after drill has killed it'
+  has_left_nothing
+}
+
+# tier: slow
+test_a_round_after_lost_data_gets_a_new_server_and_a_spare_port_may_close() {
+  drill 3 --server "timeout 3 python3 -m http.server 8000 & $redis" --server-ready 'redis-cli ping' \
+    --setup 'redis-cli -h server set key ok' "${brief[@]}" --timeout 6s --kinds dead-process,hung-process -- \
+    /usr/bin/python3 -c 'import redis_clients as c; c.repeat(lambda: c.client.rename("key", "key"))'
+  results_are 'dead-process:failed hung-process:passed'
+  holds '.rounds[1].hint | test("the data of --setup")'
+}
+
+# tier: slow
 test_a_server_that_dies_unasked_leaves_the_round_untested() {
   local only_once="mkdir \"\$PLAYDEAD_WORK/pid\" && $redis"
   drill 3 --server "$only_once" "${brief[@]}" --kinds dead-process,hung-process --accept dead-process -- ./redis_clients.py sound
@@ -147,6 +167,13 @@ test_a_server_that_dies_unasked_leaves_the_round_untested() {
     ./redis_clients.py trusts-timer
   holds '.rounds[0] | .code == "server-down" and .result == "untested"'
   has_left_nothing
+}
+
+# tier: slow
+test_a_pool_that_reconnects_between_the_blips_has_met_them() {
+  # Its interval is that of the blips, so its requests miss all of them or none.
+  drill 0 --server "$redis" --ttl 4s --leads '[ "$PLAYDEAD_COPY" = copy1 ]' --kinds leader-blips -- \
+    ./redis_clients.py polls-rarely
 }
 
 # tier: slow

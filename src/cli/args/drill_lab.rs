@@ -9,6 +9,7 @@ use crate::drill::{Forward, LabConditions};
 use crate::error::Usage;
 
 // clap waives `requires = "etcd"` beside a peer or `--server`, because those conflict with `--etcd`.
+#[expect(clippy::struct_field_names, reason = "they name the options")]
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DrillLabArgs {
     /// etcd executable for the private cluster [default: system etcd].

@@ -51,7 +51,7 @@ pub(crate) enum Labs {
         conditions: LabConditions,
         with_one_copy: Box<EtcdDrill>,
     },
-    Server(ServerOptions),
+    Server(Box<ServerOptions>),
 }
 
 impl PairOptions {

@@ -8,7 +8,7 @@ use self::Coordinator::{Etcd, Server};
 use self::Demand::{NoTakeover, Takeover, TakeoverAfterKill};
 use self::Step::{
     AddCopy, AwaitTakeover, Blip, CutOff, CutOffFromAll, CutOffWithMember, Forget, Freeze, Heal, Kill, KillCoordinator,
-    Outlast, RequireMemberUse, Start, StartCoordinator, Thaw, Watch,
+    Outlast, RequireMemberUse, Start, StartCoordinator, Thaw,
 };
 use self::Victims::{Both, Leader, Standby};
 
@@ -21,7 +21,7 @@ static PLANS: &[PairPlan] = &[
     row("leader-frozen",    ANY,       Leader,  &[Freeze, AwaitTakeover, Thaw],                                           Takeover,          "the leader is frozen until the standby has taken over"),
     row("standby-cut-off",  ANY,       Standby, &[CutOff, Outlast(1), Heal],                                              TakeoverAfterKill, "the standby loses the server for longer than the TTL"),
     row("both-alone",       ANY,       Both,    &[KillCoordinator, Outlast(2), StartCoordinator],                         TakeoverAfterKill, "the server is really down for two TTLs and 5s"),
-    row("leader-blips",     ANY,       Leader,  &[Blip, Watch(2), Heal],                                                  NoTakeover,        "the server refuses the leader for 0.2s of every 2.8s"),
+    row("leader-blips",     ANY,       Leader,  &[Blip],                                                                  NoTakeover,        "the server refuses the leader for 0.2s of every 2.8s"),
     row("server-restart",   &[Server], Both,    &[KillCoordinator, StartCoordinator],                                     TakeoverAfterKill, "the server is killed and restarted at once (--server only)"),
     row("cut-and-restart",  &[Server], Leader,  &[CutOffFromAll, KillCoordinator, StartCoordinator, AwaitTakeover, Heal], Takeover,          "server-restart while the leader is cut off (--server only)"),
     row("both-forgotten",   ANY,       Both,    &[Forget],                                                                TakeoverAfterKill, "both copies' open connections go silent, but new ones work"),
@@ -67,7 +67,7 @@ pub(super) enum Step {
     CutOffFromAll,
     /// It keeps one member that it uses, and both lose all others.
     CutOffWithMember,
-    /// The coordinator refuses it briefly, again and again.
+    /// The coordinator refuses it briefly, again and again for two TTLs.
     Blip,
     /// Removes the rules of the steps above.
     Heal,
@@ -84,9 +84,7 @@ pub(super) enum Step {
     AwaitTakeover,
     /// Watches for a while, and requires that the victim has used the member that it has kept.
     RequireMemberUse,
-    /// Watches for this many TTLs.
-    Watch(u32),
-    /// Watches for a little longer than that.
+    /// Watches for a little longer than this many TTLs.
     Outlast(u32),
 }
 

@@ -54,6 +54,11 @@ impl Round<'_> {
         self.kind.map_or(BASELINE_KIND, DrillKind::name)
     }
 
+    /// Whether it really kills or freezes the server of `--server`.
+    pub(super) fn is_real(&self) -> bool {
+        self.peer.has_server && self.kind.is_some_and(DrillKind::acts_on_server)
+    }
+
     /// Describes the round in one line.
     pub(crate) fn describe(&self) -> String {
         let Some(kind) = self.kind else { return NO_FAULT.into() };

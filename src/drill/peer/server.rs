@@ -1,4 +1,6 @@
 //! `drill --server` without `--leads`. Each job has its own lab and server, which outlive its rounds.
+//!
+//! After a round that has not passed, the job gets new ones, because the server may have died or lost its data.
 
 use std::sync::Mutex;
 
@@ -7,7 +9,7 @@ use anyhow::Result;
 use super::plan::{PeerOptions, Round};
 use super::round::Shared;
 use super::schedule;
-use crate::drill::options::Options;
+use crate::drill::options::{DrillKind, Options};
 use crate::drill::service::{Launch, Log, Server, ServerDown, ServerOptions, Setup};
 use crate::drill::stage::{RoundContext, Stage, StepEnd};
 use crate::linux::thread::lock;
@@ -44,44 +46,35 @@ impl ServerDrill {
 
         for (number, job) in (1..).zip(jobs) {
             if let Some(job) = lock(&job).take() {
-                job.save_log(stage);
-                stage.keep_work_files(&job.setup, (self.options.jobs > 1).then(|| format!("job{number}")).as_deref());
+                job.finish(stage, &format!("job{number}"));
             }
         }
     }
 
-    /// Creates the job if it has not run yet, or if its server has died. Fails only if it cannot do that.
+    /// Fails only if it cannot create the job.
     fn run_round(
         &self,
         stage: &Stage,
         round: &Round,
         shared: &Shared,
-        job: &mut Option<Job>,
+        slot: &mut Option<Job>,
         number: usize,
     ) -> Result<StepEnd> {
-        if let Some(dead) = job.take_if(|job| job.server.poll().is_err() || !job.server.is_up()) {
-            dead.save_log(stage);
-        }
         let step = round.number.to_string();
-        let Job { server, setup, .. } = match job {
-            Some(job) => job,
-            None => job.insert(self.create_job(stage, number, &step)?),
-        };
+        let mut job = slot.take().map_or_else(|| self.create_job(stage, number, &step), Ok)?;
 
-        Ok(stage.run_step(setup, &round.describe(), step, |context| {
-            if !server.is_up() {
-                context.start_server(server)?;
-                set_up(context, server)?;
-            }
-            let result = round.run(context, shared, Some(server));
-            // A dead server explains whatever else has gone wrong.
-            match server.poll().and(result).map_err(anyhow::Error::downcast::<ServerDown>) {
-                Ok(report) => Ok(report),
-                Err(Ok(down)) if round.kind.is_some() => Ok(untested(round, &down)),
-                Err(Ok(down)) => Err(down.into()),
-                Err(Err(error)) => Err(error),
-            }
-        }))
+        let mut has_passed = false;
+        let end = stage.run_step(&job.setup, &round.describe(), step, |context| {
+            let report = run_on_server(round, context, shared, &mut job.server)?;
+            has_passed = matches!(report.result, RoundResult::Passed | RoundResult::Skipped);
+            Ok(report)
+        });
+        if has_passed {
+            *slot = Some(job);
+        } else {
+            job.finish(stage, round.name());
+        }
+        Ok(end)
     }
 
     fn create_job(&self, stage: &Stage, number: usize, step: &str) -> Result<Job> {
@@ -94,9 +87,38 @@ impl ServerDrill {
 }
 
 impl Job {
-    fn save_log(&self, stage: &Stage) {
+    /// Saves the server's log, and the service's files in `directory` of the record.
+    fn finish(self, stage: &Stage, directory: &str) {
         stage.record.output(&format!("server-{}", self.first_step), &self.server.log().transcript);
+        stage.keep_work_files(&self.setup, Some(directory));
+        drop(self.server);
+        self.setup.work.remove(stage.guard);
     }
+}
+
+fn run_on_server(round: &Round, context: &RoundContext, shared: &Shared, server: &mut Server) -> Result<RoundReport> {
+    if !server.is_up() {
+        context.start_server(server)?;
+        set_up(context, server)?;
+    }
+    let result = round.run(context, shared, Some(server));
+
+    // A dead server explains whatever else has gone wrong.
+    match server.poll().and(result) {
+        Ok(report) => Ok(advise_on_lost_data(round, report)),
+        Err(error) if round.kind.is_some() => Ok(untested(round, &error.downcast()?)),
+        Err(error) => Err(error),
+    }
+}
+
+fn advise_on_lost_data(round: &Round, mut report: RoundReport) -> RoundReport {
+    let has_killed = round.is_real() && round.kind != Some(DrillKind::HungProcess);
+    let never_recovered = report.result == RoundResult::Failed && report.recovery_ms.is_none();
+    if has_killed && never_recovered && round.options.setup.is_some() {
+        let hint = report.hint.get_or_insert_default();
+        hint.push_str("; if the client needs the data of --setup, the server must keep that through SIGKILL");
+    }
+    report
 }
 
 /// Runs `--setup` on the service's host. Its output goes to the server's log.

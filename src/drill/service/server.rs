@@ -2,13 +2,14 @@
 //!
 //! drill knows nothing about its protocol, and never connects to it. The server is up while the sockets on which it has
 //! listened are open, so a daemon may leave its start script, and a restart by its own supervisor counts as a death.
+//! Only a socket without clients may close, and only while another one stays.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use anyhow::{Error, Result, anyhow};
+use anyhow::{Error, Result, anyhow, ensure};
 use derive_more::Display;
 
 use super::container::SHARED_VARIABLE;
@@ -27,12 +28,15 @@ use crate::fault::{PeerSpec, joined};
 use crate::id::Inode;
 use crate::linux::netlink::sockets::Protocol;
 use crate::linux::netns::NetNs;
+use crate::linux::process::child::poll_until;
 use crate::linux::snapshot::Snapshot;
 use crate::linux::thread::{lock, on_own_thread};
 use crate::ops::{Executor, ObserveRequest, TargetSelector};
 
 const READY_INTERVAL: Duration = Duration::from_millis(250);
-const READY_TIMEOUT: Duration = Duration::from_secs(5);
+/// `--timeout` has room for this many runs of `--server-ready` that hang.
+const MIN_READY_RUNS: u32 = 3;
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct ServerOptions {
     /// Shell text.
@@ -48,8 +52,10 @@ pub(crate) struct Server {
     /// Why the last run of `--server-ready` has failed.
     ready_failure: Option<String>,
     state: State,
-    /// The ports of the sockets on which the current run has listened since it came up.
+    /// The ports of the sockets on which it listened at the last poll, if it is up.
     listeners: BTreeMap<Inode, u16>,
+    /// The ports on which a poll has seen a connection from another host.
+    used_ports: BTreeSet<u16>,
     /// Those of an earlier run. A new run is up only with one of them, because a JVM first opens a random port for JMX.
     earlier_ports: BTreeSet<u16>,
     /// Dropped after the check, because it removes the check's containers too.
@@ -130,14 +136,16 @@ impl Server {
             let setup = &files.setup;
             let mut service = RunningService::of_script(options.command.clone(), guard);
             let id = service.create_cgroups(setup, Some(&host.network), setup.template.env.clone())?;
+            let ready_timeout = setup.options.limits.timeout / MIN_READY_RUNS;
             let selectors = vec![TargetSelector::Node(host.name.clone())];
             let request = ObserveRequest { commands: scope_of_current_thread(), faults: Vec::new(), selectors };
             let (observer, _) = setup.executor.observe(request)?;
             Ok(Self {
-                ready: options.ready.as_ref().map(|ready| RepeatedCommand::new(ready, READY_INTERVAL, READY_TIMEOUT)),
+                ready: options.ready.as_ref().map(|ready| RepeatedCommand::new(ready, READY_INTERVAL, ready_timeout)),
                 ready_failure: None,
                 state: State::Down,
                 listeners: BTreeMap::new(),
+                used_ports: BTreeSet::new(),
                 earlier_ports: BTreeSet::new(),
                 launcher: Launcher {
                     namespace: Some(Arc::new(host.namespace()?)),
@@ -191,6 +199,14 @@ impl Server {
     pub(crate) fn kill(&mut self) -> Result<()> {
         self.poll()?;
         self.service.kill()?;
+        let is_closed = || self.read_listeners().is_ok_and(|listeners| listeners.is_empty());
+        poll_until(Instant::now() + CLOSE_TIMEOUT, is_closed);
+        ensure!(
+            is_closed(),
+            "the server still listens after drill has killed it, so it has left drill's cgroup; start it directly, or \
+             begin --server with `docker run` or `podman run`"
+        );
+
         self.log().write("playdead", "killed");
         self.state = State::Down;
         self.earlier_ports = std::mem::take(&mut self.listeners).into_values().collect();
@@ -294,7 +310,12 @@ impl Server {
 
     fn require_listeners(&mut self) -> Result<()> {
         let listeners = self.read_listeners()?;
-        let Some((_, &port)) = self.listeners.iter().find(|(inode, _)| !listeners.contains_key(inode)) else {
+        self.used_ports.extend(self.read_ports_with_clients()?);
+
+        let mut closed = self.listeners.clone();
+        closed.retain(|inode, _| !listeners.contains_key(inode));
+        let are_all_closed = closed.len() == self.listeners.len();
+        let Some(port) = closed.into_values().find(|port| are_all_closed || self.used_ports.contains(port)) else {
             self.listeners = listeners;
             return Ok(());
         };
@@ -306,6 +327,12 @@ impl Server {
         let mut endpoints = Snapshot::of(&self.ns).endpoints(&[Protocol::Tcp], |_| true)?;
         endpoints.retain(|endpoint| endpoint.at.ip() == self.host.address);
         Ok(endpoints.into_iter().map(|endpoint| (endpoint.inode, endpoint.at.port())).collect())
+    }
+
+    fn read_ports_with_clients(&self) -> Result<Vec<u16>> {
+        let snapshot = Snapshot::of(&self.ns);
+        let from_other_hosts = snapshot.connections()?.filter(|tcp| tcp.remote.ip() != tcp.local.ip());
+        Ok(from_other_hosts.map(|tcp| tcp.local.port()).collect())
     }
 
     /// Ends it to get the rest of its output. Returns that as a suffix for a message.

@@ -11,7 +11,7 @@ use super::context::RoundContext;
 use super::steps::Steps;
 use crate::cluster::Node;
 use crate::drill::evidence::{Assume, FaultHistory, Pace, Streak, Trace};
-use crate::drill::options::Options;
+use crate::drill::options::{Limits, Options};
 use crate::drill::service::{Client, Log};
 use crate::fault::Fault;
 use crate::fault::time::text;
@@ -184,10 +184,9 @@ impl<'a> Execution<'a> {
     }
 
     /// Adds the gaps, the limits and the recovery to the timeline.
-    pub(crate) fn mark(&mut self, fault: &FaultHistory, pace: Pace, report: &RoundReport) {
+    pub(crate) fn mark(&mut self, fault: &FaultHistory, pace: Pace, limits: Limits, report: &RoundReport) {
         self.gaps = self.client.log().trace.gaps(fault.requested, fault.end, pace.stall());
 
-        let limits = self.options.limits;
         let start = fault.recovery_start();
         let marks = [
             (Some(fault.injected + limits.notice), "notice limit"),

@@ -180,8 +180,8 @@ impl fmt::Display for Note {
             ),
             Self::LedAfterResume { copy, length } => write!(
                 f,
-                "{copy} still led for {} after the freeze; fence the leader's writes, for example with the lock's \
-                 revision, so that a former leader's writes are rejected",
+                "{copy} still led for {} after the freeze; fence the leader's writes, for example with a number that \
+                 grows with each term, so that a former leader's writes are rejected",
                 nonzero_seconds(*length)
             ),
             Self::LeftProcesses(copy) => write!(

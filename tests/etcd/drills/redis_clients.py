@@ -74,6 +74,12 @@ def has_no_timeout():
     repeat(redis.Redis("server").ping)
 
 
+def polls_rarely():
+    while True:
+        when_possible(client.ping)
+        time.sleep(2.8)
+
+
 def trusts_timer():
     """A leader that steps down in time, but does not expect its lock to vanish earlier."""
     while not when_possible(lambda: client.set("lock", "", nx=True, ex=TTL)):

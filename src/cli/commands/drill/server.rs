@@ -54,7 +54,7 @@ pub(super) fn run(
     };
     let launch = launch(privilege, service_container)?;
     let drill = match pair {
-        Some(pair) => Drill::Leaders(LeadersDrill { options, pair, launch, labs: Labs::Server(server) }),
+        Some(pair) => Drill::Leaders(LeadersDrill { options, pair, launch, labs: Labs::Server(Box::new(server)) }),
         None => Drill::Server(ServerDrill { options, peer: peer_options(args)?, launch, server }),
     };
     if args.dry_run {

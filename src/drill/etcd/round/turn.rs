@@ -52,7 +52,7 @@ impl Turn<'_, '_> {
             let healed = self.log().start + round.fault.recovery_start();
             self.state.left.extend(round.before.roles.members.into_iter().map(|member| (member, healed)));
         }
-        self.execution.mark(&round.fault, round.pace, &report);
+        self.execution.mark(&round.fault, round.pace, self.execution.options.limits, &report);
         Ok(report)
     }
 

@@ -72,7 +72,7 @@ impl PairRecording {
         self.gaps().into_iter().max_by_key(|gap| gap.length())
     }
 
-    /// The times since the start of the failure in which neither copy has led, whether or not it could reach etcd.
+    /// The times since the start of the failure in which neither copy has led, whether or not it could reach the coordinator.
     pub(crate) fn vacancies(&self) -> Vec<Span> {
         let mut leading: Vec<_> = self.copies.iter().flat_map(CopyRecording::leading_spans).collect();
         leading.push(Span::starting_at(self.end));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::drill::leaders::plan::{Coordinator, Demand, PairPlan, Victims};
+use crate::drill::leaders::plan::{Coordinator, Demand, PairPlan, Step, Victims};
 
 /// A frozen leader cannot know that its lease has expired, so it gets this long to notice.
 pub(super) const RESUME_GRACE: Duration = Duration::from_secs(5);
@@ -280,10 +280,11 @@ impl PairRecording {
     }
 
     fn is_cut_off(&self, copy: usize, span: Span) -> bool {
-        self.copies_losing_lease().contains(&copy) && !self.failure.freezes() && self.fault.overlaps(span)
+        let is_made_absent = self.failure.freezes() || self.failure.has(Step::Kill);
+        self.copies_losing_lease().contains(&copy) && !is_made_absent && self.fault.overlaps(span)
     }
 
-    /// When the copy has said yes in a steady term while it could reach a quorum, since the start of the failure.
+    /// When the copy has said yes in a steady term while it was not cut off, since the start of the failure.
     pub(super) fn times_as_leader(&self, copy: usize) -> Vec<Duration> {
         let mut runs = self.copies[copy].yes_runs();
         // A sound leader may step down for each blip.

@@ -126,12 +126,16 @@ impl PairRecording {
     /// `None` if the takeover that the round demands was not seen.
     fn pass(&self) -> Option<Conclusion> {
         Some(passed(match self.failure.demand {
-            Demand::Takeover => format!("takeover after {}", seconds(self.takeover()?)),
+            Demand::Takeover => {
+                let takeover = self.takeover()?;
+                match self.restarted.map(|restarted| restarted.saturating_sub(self.fault.start)) {
+                    Some(outage) => format!("takeover {} after the restart", seconds(takeover.saturating_sub(outage))),
+                    None => format!("takeover after {}", seconds(takeover)),
+                }
+            }
             Demand::TakeoverAfterKill => format!("takeover {} after the kill", seconds(self.takeover_after_kill()?)),
-            Demand::NoTakeover => match self.takeover() {
-                Some(time) => format!("takeover after {}", seconds(time)),
-                None => "no takeover".into(),
-            },
+            Demand::NoTakeover if self.takeover().is_some() => "takeover without an overlap".into(),
+            Demand::NoTakeover => "no takeover".into(),
         }))
     }
 
@@ -143,6 +147,9 @@ impl PairRecording {
             Some(Step::Forget) => {}
             Some(Step::Thaw) => steps.push(("the end of the freeze", self.fault.end)),
             Some(Step::Start) => steps.push(("the restart of the failed copy", self.fault.end)),
+            Some(Step::StartCoordinator) if self.coordinator == Coordinator::Server => {
+                steps.push(("the restart of the server", self.fault.end));
+            }
             _ => steps.push(("the heal", self.fault.end)),
         }
         let first = ("the start of the failure", self.fault.start);

@@ -1,16 +1,17 @@
 //! Finds the checks that may hide two leaders.
 //!
-//! A status URL that needs etcd hangs while its copy is cut off, whether or not the copy keeps working. The check then
+//! A status URL that needs the server hangs while its copy is cut off, whether or not the copy keeps working. The check then
 //! ends with drill's timeout, or with one of its own that looks like a no. Only its length tells it from a real no. A
 //! busy machine also slows a check down, but it does so on both copies.
 
 use std::time::Duration;
 
 use super::recording::{Answer, Check, PairRecording, Span, span_of};
+use crate::drill::leaders::plan::{Coordinator, Demand};
 
 /// A no is slow if it takes this much longer than one and a half times the expected time.
 const SLOW_MARGIN: Duration = Duration::from_millis(75);
-/// A longer no of the other copy is no sign of a busy machine, because that copy may be waiting for etcd too.
+/// A longer no of the other copy is no sign of a busy machine, because that copy may be waiting for the server too.
 const MAX_BUSY_TIME: Duration = Duration::from_millis(500);
 /// A shorter series of slow checks can happen by chance.
 const MIN_SLOW_TIME: Duration = Duration::from_secs(2);
@@ -18,7 +19,12 @@ const MIN_SLOW_TIME: Duration = Duration::from_secs(2);
 impl PairRecording {
     /// Finds a victim whose checks were slow while the other copy led, or was slow too. Also returns for how long.
     pub(super) fn unseen_step_down(&self) -> Option<(usize, Duration)> {
-        for copy in self.copies_losing_lease() {
+        let mut victims = self.copies_losing_lease();
+        if self.coordinator == Coordinator::Server && self.failure.demand == Demand::NoTakeover {
+            // The lock may end with a connection.
+            victims.push(self.leader);
+        }
+        for copy in victims {
             let mut may_lead = Vec::new();
             for other in self.others(copy) {
                 may_lead.extend(self.copies[other].leading_spans());
@@ -35,7 +41,7 @@ impl PairRecording {
     }
 
     /// The unbroken series of slow checks, from the start of the failure until the kill. They can outlast the heal. A
-    /// copy that exits has stepped down, and its next run may need etcd before it answers at all.
+    /// copy that exits has stepped down, and its next run may need the server before it answers at all.
     fn slow_spans(&self, copy: usize) -> Vec<Span> {
         let recording = &self.copies[copy];
         let exit = recording.absences.iter().find(|one| !one.is_freeze && one.span.start >= self.fault.start);

@@ -149,6 +149,7 @@ fn another_server_may_hand_over_in_the_blips() {
         ("ok", ["LL|LLL...|...", "..|....LL|LLL"]),
         ("two-leaders", ["LL|LLLLL.|...", "..|....LL|LLL"]),
         ("no-leader", ["LL|LLL...|...", "..|......|..."]),
+        ("step-down-unseen", ["LL|LLL???|...", "..|....LL|LLL"]),
     ] {
         let recording = PairRecording { coordinator: Coordinator::Server, ..round("leader-blips", strips) };
         assert_eq!(code(&recording), expected, "{strips:#?}");

@@ -24,6 +24,7 @@ use crate::ops::{Subject, TargetSelector};
 /// Without `--ready`, a copy is ready this long after it has connected to the coordinator.
 const READY_AFTER_CONNECT: Duration = Duration::from_secs(3);
 const READY_INTERVAL: Duration = Duration::from_millis(500);
+const MIN_LASTING: Duration = Duration::from_secs(2);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct ServiceCopy {
@@ -158,6 +159,12 @@ impl ServiceCopy {
     pub(super) fn finish_counting_answers(&mut self) -> Result<BTreeMap<SocketAddr, usize>> {
         self.sample()?;
         Ok(self.answers.take().unwrap_or_default())
+    }
+
+    /// Whether it still has a connection to the coordinator that a much earlier sample has shown.
+    pub(super) fn has_lasting_connection(&mut self) -> Result<bool> {
+        self.sample()?;
+        Ok(self.log().sockets.oldest_connection_age() >= MIN_LASTING)
     }
 
     fn is_running(&self) -> bool {

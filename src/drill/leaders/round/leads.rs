@@ -74,10 +74,14 @@ impl LeadsCheck {
 
     fn refuse_use_of_coordinator(&mut self) -> Result<()> {
         let exchanges = self.launcher.observer.sample()?.exchanges;
+        let alternative = match self.coordinator {
+            Coordinator::Etcd => "tries the leader's work",
+            Coordinator::Server => "reads a file that the leader writes",
+        };
         ensure!(
             !exchanges.iter().any(|exchange| exchange.is_peer),
             "--leads contacts {}, which never names two leaders, so every service would pass; use a check that asks \
-             the copy itself or tries the leader's work",
+             the copy itself or {alternative}",
             self.coordinator
         );
         Ok(())

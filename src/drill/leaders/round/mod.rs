@@ -44,7 +44,7 @@ struct PairRound<'a> {
     copies: &'a mut [ServiceCopy],
     /// How many of them take part so far.
     joined: usize,
-    /// Whether the standby of `three-copies` was no longer one when drill killed it.
+    /// Whether `three-copies` lacked a leader and two ready standbys, with its victim among those.
     has_missed_victim: bool,
     /// When to start each copy that has exited by itself.
     restarts: Vec<Option<Instant>>,
@@ -92,16 +92,16 @@ pub(super) fn run(
         log,
     };
     let finished = &CancelToken::new();
-    let result = thread::scope(|scope| {
+    let (result, mut recording) = thread::scope(|scope| -> Result<_> {
         let _stop_checks = finished.cancel_on_drop();
         for (index, check) in checks.into_iter().enumerate() {
             start_in(scope, move || journal.record_checks(index, check, finished))?;
         }
-        round.start_pair()?;
-        round.run_steps(plan)
-    });
+        let result = round.start_pair().and_then(|()| round.run_steps(plan));
+        // The time that the checks need to end must not look like one without a leader.
+        Ok((result, journal.lock().clone()))
+    })?;
 
-    let mut recording = journal.lock().clone();
     let output = round.record(&recording);
     if let Err(error) = result {
         recording.server_problem = Some(error.downcast::<ServerDown>()?.0);

@@ -1,4 +1,4 @@
-//! Brings up a leader and a ready standby. Whatever goes wrong here ends the drill, because no fault has caused it.
+//! Brings up a leader and a ready standby. A problem of the copies here ends the drill, because no fault has caused it.
 //!
 //! The second copy starts only once the first leads, since many services cannot initialize their cluster concurrently.
 
@@ -8,6 +8,7 @@ use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 
 use super::PairRound;
 use super::coordinator::RunningCoordinator;
+use super::copy::ServiceCopy;
 use super::waits::PairState;
 use crate::drill::lab::{History, LeaseId};
 use crate::drill::leaders::judge::{CopyRecording, MIN_TERM, NotReady};
@@ -36,6 +37,8 @@ impl PairRound<'_> {
         self.start_copy(SECOND)?;
         self.await_first_pair()?;
         let ttl = self.find_ttl(&setup_leases)?;
+        // A later sample then shows which connections last.
+        self.copies.iter_mut().try_for_each(ServiceCopy::sample)?;
         self.watch_for(BASELINE)?;
         self.await_steady_term()?;
         let leader = self.await_first_pair()?;

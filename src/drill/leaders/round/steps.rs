@@ -41,7 +41,11 @@ impl PairRound<'_> {
         }
         self.journal.end_fault();
 
-        self.phase(if plan.has(Step::Forget) { "watching the copies" } else { "healed; watching the copies" });
+        self.phase(if plan.has(Step::Heal) || plan.has(Step::Blip) {
+            "healed; watching the copies"
+        } else {
+            "watching the copies"
+        });
         let is_complete = if plan.demand == Demand::NoTakeover {
             // The last blip may have cost a renewal.
             self.watch_for(ttl)?;
@@ -69,11 +73,7 @@ impl PairRound<'_> {
                 self.inject(&[victim], FaultRequest { peers: peers.into(), ..dead_host }, None)
             }
             Step::CutOffWithMember => self.cut_off_with_member(victim, ttl),
-            Step::Blip => {
-                let refusal = self.context.setup.options.fault(Kind::DeadProcess(OpenConnections::Fin));
-                let peers = self.coordinator.endpoints().into();
-                self.inject(&[victim], FaultRequest { peers, ..refusal }, Some(BLIPS))
-            }
+            Step::Blip => self.blip(victim, ttl),
             Step::Forget => {
                 let both = [victim, self.standby()];
                 self.inject(&both, FaultRequest { connections: Connections::Open, ..dead_host }, None)
@@ -96,9 +96,25 @@ impl PairRound<'_> {
                 self.watch_for(Duration::ZERO)
             }
             Step::RequireMemberUse => self.require_member_use(victim),
-            Step::Watch(ttls) => self.watch_for(ttl * ttls),
             Step::Outlast(ttls) => self.watch_for(ttl * ttls + BEYOND_TTL),
         }
+    }
+
+    fn blip(&mut self, copy: usize, ttl: Duration) -> Result<()> {
+        let had_connection = self.copies[copy].has_lasting_connection()?;
+        let refusal = self.context.setup.options.fault(Kind::DeadProcess(OpenConnections::Fin));
+        let peers = self.coordinator.endpoints().into();
+        self.inject(&[copy], FaultRequest { peers, ..refusal }, Some(BLIPS))?;
+        self.copies[copy].start_counting_answers()?;
+        self.watch_for(ttl * 2)?;
+        self.heal()?;
+
+        // A pool replaces a closed connection between two blips, where the rules count no hit.
+        let has_reconnected = !self.copies[copy].finish_counting_answers()?.is_empty();
+        if had_connection && has_reconnected {
+            self.journal.lock().has_missed = false;
+        }
+        Ok(())
     }
 
     fn freeze(&mut self, copy: usize) -> Result<()> {

@@ -85,7 +85,7 @@ impl PairRound<'_> {
         self.poll_until(|| journal.now() >= start + time && journal.lock().copies.iter().all(is_checked))
     }
 
-    /// Waits until a copy that can reach a quorum leads steadily. Returns false if that is overdue.
+    /// Waits until a copy that is not cut off leads steadily. Returns false if that is overdue.
     pub(super) fn await_leader(&mut self) -> Result<bool> {
         let start = self.journal.now();
         loop {

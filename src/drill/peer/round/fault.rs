@@ -96,7 +96,7 @@ impl Attempt<'_> {
         if is_optional && report.result == RoundResult::Untested && evidence.has_found_no_connection() {
             return Ok(skipped(kind));
         }
-        self.execution.mark(&fault, pace, &report);
+        self.execution.mark(&fault, pace, limits, &report);
         if report.failed_over || report.offline || report.moved_to.is_some() {
             return Ok(RoundReport { failover_line: last_success, ..report });
         }
@@ -132,15 +132,14 @@ impl Attempt<'_> {
 
     /// Also returns the number of faults that it has injected.
     fn begin_failure(&mut self, kind: DrillKind, pace: Pace, working_since: Duration) -> Result<(FaultHistory, usize)> {
-        let is_real = self.server.is_some() && kind.acts_on_server();
-        let contacts = self.log().sockets.peer_contacts(working_since);
-        let endpoints: Vec<_> =
-            contacts.iter().filter(|contact| contact.proto == Proto::Tcp).map(|contact| contact.endpoint).collect();
-        let prelude = self.round.prelude(&endpoints);
-        let Injection { mid_run, requested, injected, active } = match &prelude {
-            _ if is_real => self.fail_server(kind, pace)?,
-            Some(prelude) => self.inject(prelude, prelude.kind.verb(), Some(pace))?,
-            None => self.inject(&self.round.faults()[0], kind.name(), Some(pace))?,
+        let is_real = self.round.is_real();
+        let prelude = if is_real { None } else { self.find_prelude(working_since) };
+        let Injection { mid_run, requested, injected, active } = if is_real {
+            self.fail_server(kind, pace)?
+        } else if let Some(prelude) = &prelude {
+            self.inject(prelude, prelude.kind.verb(), Some(pace))?
+        } else {
+            self.inject(&self.round.faults()[0], kind.name(), Some(pace))?
         };
         if let Some((_, error)) = self.log().trace.first_error(working_since).filter(|(at, _)| *at < requested) {
             bail!("the client reported an error just before {}: {error}", kind.name());
@@ -154,6 +153,13 @@ impl Attempt<'_> {
         }
         self.execution.phase("the fault is active");
         Ok((fault, 1 + usize::from(prelude.is_some())))
+    }
+
+    fn find_prelude(&self, working_since: Duration) -> Option<FaultRequest> {
+        let contacts = self.log().sockets.peer_contacts(working_since);
+        let endpoints: Vec<_> =
+            contacts.iter().filter(|contact| contact.proto == Proto::Tcp).map(|contact| contact.endpoint).collect();
+        self.round.prelude(&endpoints)
     }
 
     /// Holds the hung process of a power cycle, and replaces it by the dead host.

@@ -64,7 +64,9 @@ impl Attempt<'_> {
 
         self.proxy = None;
         let healed = self.start_server()?;
-        let getting_ready = self.execution.client.now().saturating_sub(healed);
+        let waited = self.execution.client.now().saturating_sub(healed);
+        // Messages show the limits, so they grow by whole tenths of a second.
+        let getting_ready = Duration::from_secs_f64((waited.as_secs_f64() * 10.0).floor() / 10.0);
         self.limits.timeout += getting_ready;
         self.limits.recover = self.limits.recover.map(|limit| limit + getting_ready);
         Ok(healed)

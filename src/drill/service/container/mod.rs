@@ -51,6 +51,7 @@ impl EngineName {
 
 /// What decides which of the engine's options can work.
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Placement {
     pub(crate) has_private_lab: bool,
     /// Whether COMMAND runs in a namespace that the user has named.

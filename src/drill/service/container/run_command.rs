@@ -10,8 +10,8 @@ const LONG_SWITCHES: &str = "detach disable-content-trust env-host help http-pro
     rootfs sig-proxy tls-verify tty unsetenv-all use-api-socket";
 const SHORT_SWITCHES: &str = "diPqt";
 /// A usual command line for a server has these. drill names, reaches, restarts and removes that container itself.
-const SET_FOR_SERVER: [&str; 10] =
-    ["-d", "--detach", "--rm", "--name", "--restart", "-p", "--publish", "-P", "--publish-all", "--expose"];
+const SET_FOR_SERVER: &str =
+    "-d --detach -i --interactive -t --tty --rm --name --restart -p --publish -P --publish-all --expose";
 /// They use containers whose network and cgroup are already decided.
 const OTHER_SUBCOMMANDS: [&str; 4] = ["compose", "start", "exec", "attach"];
 const USE_RUNNING_CONTAINER: &str =
@@ -55,7 +55,7 @@ impl RunCommand {
         while rest.first().is_some_and(|word| word.starts_with('-') && word != "--") {
             let earlier = options.len();
             let (words, later) = rest.split_at(read_option(rest, &mut options).min(rest.len()));
-            if placement.is_server && options.last().is_some_and(|option| SET_FOR_SERVER.contains(&&*option.name)) {
+            if placement.is_server && options[earlier..].iter().all(RunOption::is_set_for_server) {
                 options.truncate(earlier);
             } else if !options.last().is_some_and(RunOption::is_set_by_drill) {
                 arguments.extend_from_slice(words);
@@ -178,6 +178,10 @@ fn network_advice(placement: Placement) -> &'static str {
 impl RunOption {
     fn is_set_by_drill(&self) -> bool {
         self.is_network() || self.name == "--pull"
+    }
+
+    fn is_set_for_server(&self) -> bool {
+        SET_FOR_SERVER.split(' ').any(|name| name == self.name)
     }
 
     fn is_network(&self) -> bool {

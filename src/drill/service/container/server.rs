@@ -2,12 +2,14 @@
 //!
 //! The option is shell text, whose variables expand only when the server starts. So its words keep their quotes.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 
 use super::run_command::RunCommand;
 use super::{Commands, ContainerCommand, Placement, script};
 use crate::error::Usage;
 
+const IN_SCRIPT: &str = "drill cannot kill and restart a container that a script starts; begin --server with \
+     `docker run` or `podman run`, and run no other command in it";
 const PLACEMENT: Placement = Placement {
     has_private_lab: true,
     has_target: false,
@@ -28,19 +30,19 @@ impl ContainerCommand {
             words.insert(0, "env".into());
         }
         if let Some(run) = RunCommand::parse(&words, PLACEMENT).map_err(|error| Usage(format!("--server: {error}")))? {
+            ensure!(!words.iter().any(|word| joins_commands(word)), Usage(IN_SCRIPT.into()));
             return Ok(Some(Self { engine: run.engine, run: Some(run) }));
         }
 
         let scripts = script::read(&shlex::split(text).unwrap_or_default())?;
-        if !matches!(script::find_engine(&scripts), Ok(None)) {
-            bail!(Usage(
-                "drill cannot kill and restart a container that a script starts; begin --server with `docker run` or \
-                 `podman run`"
-                    .into()
-            ));
-        }
+        ensure!(matches!(script::find_engine(&scripts), Ok(None)), Usage(IN_SCRIPT.into()));
         Ok(None)
     }
+}
+
+fn joins_commands(word: &str) -> bool {
+    let unquoted = word.split(['\'', '"', '\\']).next().unwrap_or_default();
+    unquoted.replace(">&", "").contains([';', '&', '|', '\n'])
 }
 
 /// Splits at the whitespace that is outside quotes.
@@ -77,7 +79,7 @@ mod tests {
         for (text, engine, rest) in [
             ("docker run -e 'A=a  b' db --dir \"$PLAYDEAD_WORK\"", "docker", "-e 'A=a  b' db --dir \"$PLAYDEAD_WORK\""),
             ("exec docker run -d --rm --name db -p 1:1 \\\n  --restart=always db -p 2", "docker", "db -p 2"),
-            ("A=1 podman run -itd db", "env A=1 podman", "db"),
+            ("A=1 podman run -dit db 'a;b' 2>&1", "env A=1 podman", "db 'a;b' 2>&1"),
         ] {
             let run = ContainerCommand::of_server(text).unwrap().unwrap().run.unwrap();
             let commands = commands(&run, &["--rm".into(), "a b".into()], "g").unwrap();
@@ -88,7 +90,12 @@ mod tests {
 
     #[test]
     fn a_container_that_drill_could_not_restart_is_refused() {
-        for text in ["cd db && docker run db", "docker compose up", "nice podman run $PLAYDEAD_CONTAINER_OPTIONS db"] {
+        for text in [
+            "cd db && docker run db",
+            "docker pull db; docker run db",
+            "docker compose up",
+            "nice podman run $PLAYDEAD_CONTAINER_OPTIONS db",
+        ] {
             assert!(ContainerCommand::of_server(text).unwrap_err().is::<Usage>(), "{text}");
         }
         assert!(ContainerCommand::of_server("redis-server --dir $PLAYDEAD_WORK").unwrap().is_none());

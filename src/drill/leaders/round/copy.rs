@@ -17,6 +17,7 @@ use crate::drill::leaders::{Coordinator, PairOptions};
 use crate::drill::service::{CheckRun, Launcher, Log, Party, RepeatedCommand, RunningService};
 use crate::drill::stage::RoundContext;
 use crate::fault::Kind;
+use crate::id::Inode;
 use crate::inject::Flow;
 use crate::linux::thread::{lock, on_own_thread};
 use crate::ops::{Subject, TargetSelector};
@@ -165,6 +166,22 @@ impl ServiceCopy {
     pub(super) fn has_lasting_connection(&mut self) -> Result<bool> {
         self.sample()?;
         Ok(self.log().sockets.oldest_connection_age() >= MIN_LASTING)
+    }
+
+    /// Its connections to the coordinator that are older than `time`, and have received nothing since.
+    pub(super) fn connections_silent_since(&mut self, time: Instant) -> Result<Vec<Inode>> {
+        self.sample()?;
+        let silence = time.elapsed();
+        let log = self.log();
+        let mut silent: Vec<_> = log.sockets.open_connections().map(|connection| connection.last.tcp).collect();
+        silent.retain(|tcp| tcp.is_established() && Duration::from_millis(tcp.ms_since_received.into()) >= silence);
+        Ok(silent.iter().map(|tcp| tcp.inode).collect())
+    }
+
+    pub(super) fn has_closed_any(&mut self, connections: &[Inode]) -> Result<bool> {
+        self.sample()?;
+        let open: Vec<_> = self.log().sockets.open_connections().map(|connection| connection.last.tcp.inode).collect();
+        Ok(connections.iter().any(|inode| !open.contains(inode)))
     }
 
     fn is_running(&self) -> bool {

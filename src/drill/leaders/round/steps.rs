@@ -66,18 +66,15 @@ impl PairRound<'_> {
     fn execute(&mut self, step: Step, victim: usize, ttl: Duration) -> Result<()> {
         let dead_host = self.context.setup.options.fault(Kind::DeadHost);
         match step {
-            Step::CutOff => self.inject(&[victim], dead_host, None),
+            Step::CutOff => self.inject(victim, dead_host, None),
             Step::CutOffFromAll => {
                 let mut peers = dead_host.peers.to_vec();
                 peers.push(PeerSpec::named(&self.name(self.standby()), None));
-                self.inject(&[victim], FaultRequest { peers: peers.into(), ..dead_host }, None)
+                self.inject(victim, FaultRequest { peers: peers.into(), ..dead_host }, None)
             }
             Step::CutOffWithMember => self.cut_off_with_member(victim, ttl),
             Step::Blip => self.blip(victim, ttl),
-            Step::Forget => {
-                let both = [victim, self.standby()];
-                self.inject(&both, FaultRequest { connections: Connections::Open, ..dead_host }, None)
-            }
+            Step::Forget => self.forget([victim, self.standby()], ttl),
             Step::Heal => self.heal(),
             Step::Freeze => self.freeze(victim),
             Step::Thaw => self.thaw(victim),
@@ -104,15 +101,37 @@ impl PairRound<'_> {
         let had_connection = self.copies[copy].has_lasting_connection()?;
         let refusal = self.context.setup.options.fault(Kind::DeadProcess(OpenConnections::Fin));
         let peers = self.coordinator.endpoints().into();
-        self.inject(&[copy], FaultRequest { peers, ..refusal }, Some(BLIPS))?;
+        self.inject(copy, FaultRequest { peers, ..refusal }, Some(BLIPS))?;
         self.copies[copy].start_counting_answers()?;
         self.watch_for(ttl * 2)?;
-        self.heal()?;
 
         // A pool replaces a closed connection between two blips, where the rules count no hit.
         let has_reconnected = !self.copies[copy].finish_counting_answers()?.is_empty();
-        if had_connection && has_reconnected {
-            self.journal.lock().has_missed = false;
+        self.has_met_fault = had_connection && has_reconnected;
+        self.heal()
+    }
+
+    /// A copy that waits on a silent connection and then gives it up has met the failure, although the rules count no hit.
+    fn forget(&mut self, copies: [usize; 2], ttl: Duration) -> Result<()> {
+        let dead_host = self.context.setup.options.fault(Kind::DeadHost);
+        let rules = self.prepare_rules(
+            self.on_copies(&copies, FaultRequest { connections: Connections::Open, ..dead_host }),
+            None,
+        )?;
+        let title = self.journal.lock().failure.name;
+        // A poll would delay the samples, and so miss a connection with a short timeout.
+        let committed = self.context.faults.commit(&self.context.step, title, rules)?;
+        let mut forgotten = Vec::new();
+        for copy in copies {
+            forgotten.push((copy, self.copies[copy].connections_silent_since(committed)?));
+        }
+        self.journal.lock().fault.start = self.journal.time_of(committed);
+        self.journal.end_fault();
+        self.phase("the open connections are silent");
+
+        self.watch_for(ttl)?;
+        for (copy, connections) in forgotten {
+            self.has_met_fault |= self.copies[copy].has_closed_any(&connections)?;
         }
         Ok(())
     }
@@ -152,12 +171,15 @@ impl PairRound<'_> {
         Ok(())
     }
 
-    fn inject(&mut self, copies: &[usize], request: FaultRequest, flap: Option<FlapSchedule>) -> Result<()> {
-        let names: Vec<_> = copies.iter().map(|copy| self.name(*copy)).collect();
-        let selectors = names.iter().cloned().map(TargetSelector::Node).collect();
-        self.commit(Subject::Fault { request: FaultRequest { scope: None, ..request }, selectors, seed: 0 }, flap)?;
-        self.phase(&format!("fault active on {}", names.join(" and ")));
+    fn inject(&mut self, copy: usize, request: FaultRequest, flap: Option<FlapSchedule>) -> Result<()> {
+        self.commit(self.on_copies(&[copy], request), flap)?;
+        self.phase(&format!("fault active on {}", self.name(copy)));
         Ok(())
+    }
+
+    fn on_copies(&self, copies: &[usize], request: FaultRequest) -> Subject {
+        let selectors = copies.iter().map(|copy| TargetSelector::Node(self.name(*copy))).collect();
+        Subject::Fault { request: FaultRequest { scope: None, ..request }, selectors, seed: 0 }
     }
 
     pub(super) fn commit(&mut self, subject: Subject, flap: Option<FlapSchedule>) -> Result<()> {
@@ -176,7 +198,7 @@ impl PairRound<'_> {
         for evidence in self.context.faults.healed_evidence() {
             match evidence.verdict() {
                 Verdict::Tested => {}
-                Verdict::Untested => recording.has_missed = true,
+                Verdict::Untested => recording.has_missed = !self.has_met_fault,
                 Verdict::EndedEarly | Verdict::Lost => recording.fault_problems.extend(evidence.problems("the fault")),
             }
         }

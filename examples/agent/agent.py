@@ -281,8 +281,10 @@ class Agent:
         return self.predecessor is not None and self.predecessor not in queue
 
     def wait_for_release(self, after: int) -> None:
-        watch = {"create_request": {"key": encode("lock"), "start_revision": after + 1}}
-        for reply in Etcd("no-timeout").stream("watch", watch):
+        """Watches on the last member, which the leader does not use."""
+        etcd = Etcd("no-timeout")
+        etcd.members.reverse()
+        for reply in etcd.stream("watch", {"create_request": {"key": encode("lock"), "start_revision": after + 1}}):
             if reply.get("events") or reply.get("canceled"):
                 return
 

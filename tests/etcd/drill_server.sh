@@ -178,12 +178,12 @@ test_a_pool_that_reconnects_between_the_blips_has_met_them() {
 
 # tier: slow
 test_both_forgotten_proves_nothing_without_a_lasting_connection() {
-  local elect='while sleep 0.5; do
-    if [ "$(redis-cli -h server set lock $$ nx get ex 3 | grep -vcx -e $$ -e "")" = 0 ]; then
-      redis-cli -h server expire lock 3; echo $$ >"$PLAYDEAD_WORK/leader.pid"
-    fi
-  done'
-  drill 3 --server "$redis" --ttl 3s --leads "$leads_by_pid" --kinds both-forgotten -- sh -c "$elect"
+  cat >elect.sh <<'END'
+redis-cli -h server ping
+exec 9>"$PLAYDEAD_SHARED/lock"
+flock 9 && echo $$ >"$PLAYDEAD_WORK/leader.pid" && exec sleep 300
+END
+  drill 3 --server "$redis" --ttl 1s --leads "$leads_by_pid" --kinds both-forgotten -- sh elect.sh
   holds '.rounds[0] | .code == "no-connection" and .result == "untested"'
 }
 

@@ -46,8 +46,8 @@ struct PairRound<'a> {
     joined: usize,
     /// Whether `three-copies` lacked a leader and two ready standbys, with its victim among those.
     has_missed_victim: bool,
-    /// Whether the copies' sockets show that they have met the fault, even without a hit of its rules.
-    has_met_fault: bool,
+    /// False if the copies have kept all connections that `both-forgotten` has silenced.
+    has_given_up_connection: bool,
     /// When to start each copy that has exited by itself.
     restarts: Vec<Option<Instant>>,
     /// Has the transcript that the copies and the server share.
@@ -91,7 +91,7 @@ pub(super) fn run(
         copies: &mut copies,
         joined: 2,
         has_missed_victim: false,
-        has_met_fault: false,
+        has_given_up_connection: false,
         log,
     };
     let finished = &CancelToken::new();

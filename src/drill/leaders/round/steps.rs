@@ -14,7 +14,7 @@ use crate::cluster::Snapshot;
 use crate::drill::leaders::plan::{Demand, PairPlan, Step};
 use crate::drill::stage::Steps;
 use crate::fault::{Connections, FaultRequest, FlapSchedule, Kind, OpenConnections, PeerSpec};
-use crate::inject::Verdict;
+use crate::inject::{FaultEvidence, Verdict};
 use crate::ops::{Subject, TargetSelector};
 
 /// An outage lasts this much longer than the TTLs that it must exceed.
@@ -58,7 +58,8 @@ impl PairRound<'_> {
         };
         self.journal.lock().is_complete = is_complete && !self.has_missed_victim;
         if plan.has(Step::Forget) {
-            self.heal()?;
+            let has_given_up = self.has_given_up_connection;
+            self.heal(|evidence| has_given_up && evidence.packets.is_some_and(|packets| packets.total() > 0))?;
         }
         self.await_cluster(Snapshot::is_healthy)
     }
@@ -75,7 +76,7 @@ impl PairRound<'_> {
             Step::CutOffWithMember => self.cut_off_with_member(victim, ttl),
             Step::Blip => self.blip(victim, ttl),
             Step::Forget => self.forget([victim, self.standby()], ttl),
-            Step::Heal => self.heal(),
+            Step::Heal => self.heal(|_| false),
             Step::Freeze => self.freeze(victim),
             Step::Thaw => self.thaw(victim),
             Step::Kill => {
@@ -107,8 +108,7 @@ impl PairRound<'_> {
 
         // A pool replaces a closed connection between two blips, where the rules count no hit.
         let has_reconnected = !self.copies[copy].finish_counting_answers()?.is_empty();
-        self.has_met_fault = had_connection && has_reconnected;
-        self.heal()
+        self.heal(|_| had_connection && has_reconnected)
     }
 
     /// A copy that waits on a silent connection and then gives it up has met the failure, although the rules count no hit.
@@ -130,8 +130,10 @@ impl PairRound<'_> {
         self.phase("the open connections are silent");
 
         self.watch_for(ttl)?;
+        // A connection can end even before the sample. The rules' counters tell at the heal whether there was one.
+        self.has_given_up_connection = forgotten.iter().all(|(_, connections)| connections.is_empty());
         for (copy, connections) in forgotten {
-            self.has_met_fault |= self.copies[copy].has_closed_any(&connections)?;
+            self.has_given_up_connection |= self.copies[copy].has_closed_any(&connections)?;
         }
         Ok(())
     }
@@ -190,7 +192,8 @@ impl PairRound<'_> {
         Ok(())
     }
 
-    fn heal(&mut self) -> Result<()> {
+    /// `was_met` can supply the evidence for a fault without hits.
+    fn heal(&mut self, was_met: impl Fn(&FaultEvidence) -> bool) -> Result<()> {
         self.journal.end_fault();
         self.remove_rules()?;
 
@@ -198,7 +201,7 @@ impl PairRound<'_> {
         for evidence in self.context.faults.healed_evidence() {
             match evidence.verdict() {
                 Verdict::Tested => {}
-                Verdict::Untested => recording.has_missed = !self.has_met_fault,
+                Verdict::Untested => recording.has_missed = !was_met(&evidence),
                 Verdict::EndedEarly | Verdict::Lost => recording.fault_problems.extend(evidence.problems("the fault")),
             }
         }

@@ -65,7 +65,8 @@ fn each_round_fails_for_a_defect_of_the_example_agent() {
     replay(
         "never-takes-over",
         "leader-cut-off:no-leader leader-no-quorum:no-leader leader-frozen:no-leader \
-         standby-cut-off:no-leader both-alone:no-leader",
+         standby-cut-off:no-leader both-alone:no-leader both-forgotten:no-leader leader-restarts:no-leader \
+         three-copies:no-leader",
     );
 }
 
@@ -73,9 +74,10 @@ fn each_round_fails_for_a_defect_of_the_example_agent() {
 fn real_programs_elect_two_leaders() {
     replay(
         "etcdctl-lock",
-        "leader-cut-off:two-leaders leader-no-quorum:two-leaders leader-frozen:two-leaders both-alone:two-leaders",
+        "leader-cut-off:two-leaders leader-no-quorum:two-leaders leader-frozen:two-leaders both-alone:two-leaders \
+         both-forgotten:two-leaders",
     );
-    replay("node-etcd3", "leader-cut-off:two-leaders leader-no-quorum:no-leader");
+    replay("node-etcd3", "leader-cut-off:two-leaders leader-no-quorum:no-leader both-forgotten:no-leader");
 }
 
 #[test]
@@ -83,6 +85,6 @@ fn vault_does_not_answer_without_etcd_and_has_no_leader_while_a_member_is_cut_of
     replay(
         "vault",
         "leader-cut-off:step-down-unseen leader-no-quorum:no-leader standby-cut-off:step-down-unseen \
-         both-alone:step-down-unseen",
+         both-alone:step-down-unseen both-forgotten:no-leader",
     );
 }

@@ -36,6 +36,7 @@ use crate::ops::{Executor, ObserveRequest, TargetSelector};
 const READY_INTERVAL: Duration = Duration::from_millis(250);
 /// `--timeout` has room for this many runs of `--server-ready` that hang.
 const MIN_READY_RUNS: u32 = 3;
+const SLOW_START_ADVICE: &str = "if it is only slow, increase --timeout, or use fewer --jobs";
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct ServerOptions {
@@ -281,11 +282,13 @@ impl Server {
         let late = format!("within {:?} (--timeout)", self.timeout());
         if is_listening {
             let failure = self.ready_failure.as_deref().unwrap_or("it has not finished");
-            return Ok(format!("did not pass --server-ready {late}: {failure}"));
+            return Ok(format!("did not pass --server-ready {late}: {failure}; {SLOW_START_ADVICE}"));
         }
         Ok(match self.describe_other_listeners()? {
             Some(listeners) => format!("{listeners}; make it listen on 0.0.0.0, or on $PLAYDEAD_SERVER"),
-            None if self.earlier_ports.is_empty() => format!("did not listen on a TCP port {late}"),
+            None if self.earlier_ports.is_empty() => {
+                format!("did not listen on a TCP port {late}; {SLOW_START_ADVICE}")
+            }
             None => format!("did not listen on port {} {late}", joined(&self.earlier_ports, " or ")),
         })
     }

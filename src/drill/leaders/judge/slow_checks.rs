@@ -40,12 +40,12 @@ impl PairRecording {
         None
     }
 
-    /// The unbroken series of slow checks, from the start of the failure until the kill. They can outlast the heal. A
-    /// copy that exits has stepped down, and its next run may need the server before it answers at all.
+    /// The unbroken series of slow checks, from the start of the failure until the kill. They can outlast the heal,
+    /// unless the copy exits. Its next run may lead again under the failure, but after the heal it only starts slowly.
     fn slow_spans(&self, copy: usize) -> Vec<Span> {
         let recording = &self.copies[copy];
         let exit = recording.absences.iter().find(|one| !one.is_freeze && one.span.start >= self.fault.start);
-        let end = exit.map_or(self.kill.start, |exit| exit.span.start.min(self.kill.start));
+        let end = exit.map_or(self.kill.start, |exit| exit.span.start.max(self.fault.end).min(self.kill.start));
         let watched = Span { start: self.fault.start, end };
 
         let usual = self.usual_check_time(copy);

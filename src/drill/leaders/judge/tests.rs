@@ -294,8 +294,10 @@ fn a_victim_that_stops_answering_beside_a_leader_does_not_pass() {
         (true,  "leader-cut-off",   ["LL|L.....|???|..LLLLL",         "..|...LLL|LLL|---...."]),
         (false, "leader-cut-off",   ["LL|???...|...|..LLLLL",         "..|...LLL|LLL|---...."]),
         (false, "leader-cut-off",   ["LL|L...?.|...|..LLLLL",         "..|...LLL|LLL|---...."]),
-        // An exit is a step down, but only from then on.
-        (false, "leader-cut-off",   ["LL|L-????|...|..LLLLL",         "..|...LLL|LLL|---...."]),
+        // After an exit, the next run can lead again while it is cut off.
+        (true,  "leader-cut-off",   ["LL|L-????|...|..LLLLL",         "..|...LLL|LLL|---...."]),
+        (false, "leader-cut-off",   ["LL|L....-|???|..LLLLL",         "..|...LLL|LLL|---...."]),
+        (false, "leader-restarts",  ["LL|-|?????...|..LLLLL",         "..|.|...LLLLL|---...."]),
         (true,  "leader-cut-off",   ["LL|L????-|...|..LLLLL",         "..|...LLL|LLL|---...."]),
         (true,  "leader-no-quorum", ["LL|LL???????|...|..LLLLL",      "..|....LLLLL|LLL|---...."]),
         (true,  "leader-frozen",    ["LL|******|????????|..LLLLL",    "..|...LLL|LLLLLLLL|---...."]),

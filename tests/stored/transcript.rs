@@ -10,6 +10,9 @@ const VOLATILE: &str = "about allowed bytes each_second error errors first_error
                         raw_packets recovery_successes rules said secs seen sent since successes summary term text \
                         version wall what why";
 
+/// `--leads` runs them by default, after all rounds of the release.
+const NEW_ROUNDS: [&str; 3] = ["both-forgotten", "leader-restarts", "three-copies"];
+
 fn may_differ(path: &str, key: &str, released: &Value) -> bool {
     let is_time = matches!(key.rsplit(['_', '-']).next(), Some("ms" | "ns" | "s" | "ends"));
     let is_volatile = VOLATILE.split(' ').any(|volatile| volatile == key)
@@ -25,7 +28,12 @@ fn is_message(path: &str) -> bool {
     field == "hint" || ["failed[", "problems[", "reasons["].iter().any(|list| field.starts_with(list))
 }
 
-/// Lists what `today` has lost or changed. New fields and capabilities are allowed. `keep` has an upgrade step.
+fn ends_with_new_rounds(steps: &[Value]) -> bool {
+    steps.iter().map(|step| step["text"].as_str().unwrap_or_default()).collect::<Vec<_>>().ends_with(&NEW_ROUNDS)
+}
+
+/// Lists what `today` has lost or changed. New fields and capabilities are allowed. `keep` and the
+/// [`NEW_ROUNDS`] have upgrade steps.
 pub(crate) fn differences(path: &str, released: &Value, today: &Value) -> Vec<String> {
     match (released, today) {
         (Value::Object(released), Value::Object(today)) => {
@@ -41,6 +49,9 @@ pub(crate) fn differences(path: &str, released: &Value, today: &Value) -> Vec<St
             .filter(|name| *name != "keep-connections" && !today.contains(name))
             .map(|name| format!("{path} lacks {name}"))
             .collect(),
+        (Value::Array(_), Value::Array(steps)) if path.ends_with(".plan") && ends_with_new_rounds(steps) => {
+            differences(path, released, &steps[..steps.len() - NEW_ROUNDS.len()].into())
+        }
         (Value::Array(released), Value::Array(today)) if released.len() == today.len() => {
             let items = released.iter().zip(today).enumerate();
             items.flat_map(|(index, (old, new))| differences(&format!("{path}[{index}]"), old, new)).collect()

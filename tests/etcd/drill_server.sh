@@ -53,7 +53,7 @@ test_the_default_rounds_depend_on_leads() {
 }
 
 test_the_redis_example_has_two_leaders() {
-  PATH=/usr/bin:$PATH TTL=2 ends 3 ./drill.sh --kinds cut-and-restart --out record
+  PATH=/usr/bin:$PATH TTL=5 ends 3 ./drill.sh --kinds cut-and-restart --out record
   says 'FAILED: two leaders' '1 of 1 rounds did not pass'
   [ "$(grep -c 'server stdout: .*Ready to accept connections' record/output/1.txt)" = 2 ]
   has_left_nothing

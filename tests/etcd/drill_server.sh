@@ -68,7 +68,7 @@ test_the_fixed_redis_example_passes_every_round() {
   has_left_nothing
 }
 
-# tier: slow
+# tier: extra
 test_only_the_restarts_find_a_leader_that_trusts_its_timer() {
   drill 3 --server "$redis" --ttl 4s --leads "$leads_by_pid" --jobs 5 \
     --kinds leader-cut-off,leader-frozen,standby-cut-off,both-alone,leader-blips,server-restart,cut-and-restart -- \

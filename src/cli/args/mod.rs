@@ -9,6 +9,7 @@ mod common;
 mod drill;
 mod drill_lab;
 mod drill_leads;
+mod drill_rounds;
 mod drill_server;
 mod fault;
 mod groups;

@@ -49,7 +49,7 @@ pub(crate) fn differences(path: &str, released: &Value, today: &Value) -> Vec<St
             .filter(|name| *name != "keep-connections" && !today.contains(name))
             .map(|name| format!("{path} lacks {name}"))
             .collect(),
-        (Value::Array(_), Value::Array(steps)) if path.ends_with(".plan") && ends_with_new_rounds(steps) => {
+        (Value::Array(_), Value::Array(steps)) if ends_with_new_rounds(steps) => {
             differences(path, released, &steps[..steps.len() - NEW_ROUNDS.len()].into())
         }
         (Value::Array(released), Value::Array(today)) if released.len() == today.len() => {

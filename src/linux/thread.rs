@@ -6,13 +6,20 @@ use std::num::NonZero;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Builder, JoinHandle, Scope, ScopedJoinHandle};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
+use nix::time::{ClockId, clock_gettime};
 
 /// The start of the error message if a thread cannot be started.
 pub const NO_MORE: &str = "cannot start a thread";
 
 type Task<'a> = Box<dyn FnOnce() + Send + 'a>;
+
+/// The CPU time of this thread, including system time.
+pub(crate) fn processor_time() -> Duration {
+    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map_or(Duration::ZERO, Duration::from)
+}
 
 /// Starts a thread.
 ///

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::error::Missing;
 
 /// A digest of the types that cross a session. tests/unprivileged/protocol.rs computes it.
-const PROTOCOL: u32 = 0xf2a0_eb7e;
+const PROTOCOL: u32 = 0x77ec_f12e;
 
 /// Listed in docs/look-up/session.md, for clients.
 const CAPABILITIES: [&str; 12] = [

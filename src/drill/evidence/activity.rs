@@ -28,6 +28,9 @@ pub(crate) struct Activity {
     /// The positions in `connections` of those that the client has not closed, by inode.
     open: HashMap<Inode, usize>,
     sample_times: Vec<Duration>,
+    /// The samples without [`Sample::may_lack_processes`].
+    #[serde(skip)]
+    complete_sample_times: Vec<Duration>,
     /// The [`Sample::other_servers`], each with the last sample that had it.
     pub(crate) other_servers: BTreeMap<SocketAddr, Duration>,
     /// See [`Sample::blind_spot`].
@@ -108,6 +111,9 @@ impl Activity {
     pub(crate) fn add(&mut self, at: Duration, sample: Sample) {
         let after = self.last_sample();
         self.sample_times.push(at);
+        if !sample.may_lack_processes {
+            self.complete_sample_times.push(at);
+        }
         self.exchanges.extend(sample.exchanges.into_iter().map(|exchange| TimedExchange {
             after,
             before: at,
@@ -159,6 +165,13 @@ impl Activity {
 
     pub(crate) fn samples_since(&self, time: Duration) -> &[Duration] {
         &self.sample_times[self.sample_times.partition_point(|at| *at < time)..]
+    }
+
+    /// The first sample that was read after `time`, and has all processes that the client had by then.
+    pub(crate) fn first_complete_sample_after(&self, time: Duration) -> Option<Duration> {
+        // This one may have been read long before its timestamp.
+        let first = self.samples_since(time).first()?;
+        self.complete_sample_times.iter().copied().find(|at| at > first)
     }
 
     pub(crate) fn exchanges(&self, flow: Flow) -> impl DoubleEndedIterator<Item = &TimedExchange> {

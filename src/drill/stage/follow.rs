@@ -41,14 +41,22 @@ impl Execution<'_> {
         let Some(streak) = self.wait_until_working(pace, start, self.options.limits.timeout, |_| false)? else {
             return Ok(None);
         };
-        // A late sample can show traffic from the start, so the normal work begins at a sample. The first one may
-        // have been read long before its timestamp.
-        let started = streak.first + STARTUP_MARGIN;
-        self.wait(|log, _| log.sockets.samples_since(started).len() > 1 + MIN_SAMPLES)?;
-        let since = self.client.log().sockets.samples_since(started)[1];
+        let since = self.wait_for_samples_of_work(streak.first + STARTUP_MARGIN)?;
         self.wait(|log, now| {
             !log.sockets.peer_contacts(since).is_empty() || log.trace.pauses.unpaused(since, now) > pace.stall()
         })?;
         Ok(Some(since))
+    }
+
+    /// Returns the sample at which the client's normal work begins. A sample that is late, or is the first to have one of
+    /// the client's processes, can show traffic from before `started`.
+    fn wait_for_samples_of_work(&mut self, started: Duration) -> Result<Duration> {
+        let mut since = started;
+        self.wait(|log, _| {
+            let Some(first) = log.sockets.first_complete_sample_after(started) else { return false };
+            since = first;
+            log.sockets.samples_since(since).len() > MIN_SAMPLES
+        })?;
+        Ok(since)
     }
 }

@@ -7,10 +7,11 @@ use crate::id::ProcessId;
 use crate::inject::scope::with_descendants;
 use crate::linux::container::launch::is_engine_process;
 use crate::linux::process::Stat;
+use crate::linux::thread::processor_time;
 
 /// A search for descendants reads the status of every process, which is too slow for each sample.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(200);
-/// With many processes, the pause after a search is this many times as long as the search.
+/// With many processes, the pause after a search is this many times the search's CPU time.
 const SEARCH_PAUSE_FACTOR: u32 = 20;
 
 #[derive(Default)]
@@ -22,6 +23,8 @@ pub(super) struct Departures {
     /// The name of the first one that left.
     pub(super) first: Option<String>,
     next_search: Option<Instant>,
+    /// Whether the last update has left out the search, and so may have missed a process that was forked and has left.
+    pub(super) has_skipped_search: bool,
 }
 
 impl Departures {
@@ -34,14 +37,9 @@ impl Departures {
     /// `list_members` reads the processes in the client's cgroups. If those cover its containers, it does not matter
     /// that the engine's command leaves, as rootless Podman does under systemd.
     pub(super) fn update(&mut self, covers_containers: bool, list_members: impl Fn() -> BTreeSet<ProcessId>) {
-        let began = Instant::now();
-        if self.next_search.is_none_or(|next| began >= next) {
-            let mut roots = list_members();
-            roots.extend(self.known.keys().filter(|pid| self.running(**pid).is_some()));
-            for pid in with_descendants(&Vec::from_iter(roots)) {
-                self.add(pid);
-            }
-            self.next_search = Some(Instant::now() + SEARCH_INTERVAL.max(began.elapsed() * SEARCH_PAUSE_FACTOR));
+        self.has_skipped_search = self.next_search.is_some_and(|next| Instant::now() < next);
+        if !self.has_skipped_search {
+            self.search(list_members());
         }
 
         // The members are read after the search, so that a child which was forked meanwhile is among them.
@@ -63,6 +61,18 @@ impl Departures {
                 }
             }
         }
+    }
+
+    fn search(&mut self, members: BTreeSet<ProcessId>) {
+        let began = processor_time();
+        let mut roots = members;
+        roots.extend(self.known.keys().filter(|pid| self.running(**pid).is_some()));
+        for pid in with_descendants(&Vec::from_iter(roots)) {
+            self.add(pid);
+        }
+
+        let cost = processor_time().saturating_sub(began);
+        self.next_search = Some(Instant::now() + SEARCH_INTERVAL.max(cost * SEARCH_PAUSE_FACTOR));
     }
 
     /// `None` if the process has exited, even if another one now has its ID.

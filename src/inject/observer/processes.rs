@@ -89,6 +89,10 @@ impl Processes {
         }
     }
 
+    pub(super) fn may_lack_departures(&self) -> bool {
+        self.departures.has_skipped_search
+    }
+
     /// Why the cgroups no longer cover all of the commands' traffic.
     pub(super) fn first_departure(&self) -> Option<String> {
         self.departures.first.as_ref().map(|name| format!("{name} has moved to another cgroup"))

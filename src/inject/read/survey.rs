@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result};
 use jiff::Timestamp;
-use nix::time::{ClockId, clock_gettime};
 
 use super::active::ActiveFault;
 use super::counters::Hits;
@@ -20,6 +19,7 @@ use crate::fault::{Field, Kind, MatchedCgroups, Meta, MovedCgroups, ResolvedPeer
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::snapshot::Snapshot;
+use crate::linux::thread::processor_time;
 use crate::nft::encode::{
     ChainInfo, ElementInfo, HEALING, family, parse_chain, parse_counter, parse_elements, parse_set, request_chains,
     request_counters, request_counters_in, request_elements, request_sets,
@@ -345,11 +345,6 @@ fn was_paused(start: Instant, processor_start: Duration) -> bool {
     let elapsed = start.elapsed();
     let worked = processor_time().saturating_sub(processor_start);
     elapsed > 10 * worked + Duration::from_secs(1)
-}
-
-/// The CPU time of this thread, including system time.
-fn processor_time() -> Duration {
-    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map_or(Duration::ZERO, Duration::from)
 }
 
 /// Iterates over the faults of all surveyed namespaces.

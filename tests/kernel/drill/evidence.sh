@@ -66,13 +66,18 @@ test_an_idle_connection_is_not_stuck_after_this_host_has_dropped_its_packets() {
   tc -n n3 -s -j qdisc show dev eth0 | jq -e '.[0].drops > 0'
 }
 
-# tier: slow
-test_a_client_that_moves_to_another_cgroup_is_still_observed() {
+# `snap` runs a stand-in in another cgroup.
+install_snap() {
   elsewhere=$(findmnt -nt cgroup2 -o TARGET | sed -n 1p)/playdead-test-$RANDOM$RANDOM.scope
   echo "$elsewhere" >>"$ISOLATE_CGROUPS"
   mkdir "$elsewhere"
   printf '#!/bin/sh\necho $$ >%s/cgroup.procs\nexec stand-in "$@"\n' "$elsewhere" >/run/bin/snap
   chmod 755 /run/bin/snap
+}
+
+# tier: slow
+test_a_client_that_moves_to_another_cgroup_is_still_observed() {
+  install_snap
   options='--down 2s --timeout 5s --kinds forgotten'
   for command in 'exec snap threads 10.0.0.1' 'snap threads 10.0.0.1; exit'; do
     drill 3 $options -- sh -c "$command"
@@ -84,6 +89,15 @@ test_a_client_that_moves_to_another_cgroup_is_still_observed() {
     drill 3 $options --scope command -- sh -c "snap $name 10.0.0.1 >/dev/null & client 10.0.0.1 --timeout 0.7"
     each_fault '.result == "untested" and (.reasons[0] | test("left the client.s cgroup"))'
   done
+}
+
+# tier: slow
+test_the_fault_waits_for_a_moved_client_that_is_found_late() {
+  install_snap
+  # With many processes, drill searches for the client's descendants less often.
+  for _ in {1..1000}; do sleep 600 & done
+  drill 3 --down 2s --timeout 5s --kinds forgotten -- sh -c 'sleep 0.1; snap threads 10.0.0.1; exit'
+  each_fault '.result == "failed" and .evidence == "sockets" and (.stuck | length) == 1'
 }
 
 # tier: slow

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Arc, Mutex};
@@ -134,7 +135,9 @@ struct Helper {
 impl Guard {
     /// The helper gets its own session and no marker, so that neither Ctrl-C nor the end of an enclosing run reaches it.
     pub(crate) fn start() -> Result<Self> {
-        let mut helper = Command::new(std::env::current_exe().context("cannot find the playdead executable")?);
+        // A drill starts a helper for each lab, by when an upgrade may have replaced the file at playdead's path.
+        let mut helper = Command::new("/proc/self/exe");
+        helper.arg0("playdead");
         in_own_session(&mut helper).arg("guard").stdin(Stdio::piped()).stdout(Stdio::null());
         helper.env_remove(MARKER).env_remove(COMMAND_MARKER);
         let mut child = helper.spawn().context("cannot start the cleanup process")?;

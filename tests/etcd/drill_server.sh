@@ -188,6 +188,16 @@ END
 }
 
 # tier: slow
+test_a_drill_goes_on_after_an_upgrade_has_replaced_its_binary() {
+  cp "$PLAYDEAD" playdead
+  # The round after the failed one gets a new lab.
+  PLAYDEAD=$PWD/playdead drill 3 --server "$redis" --setup "rm -f $PWD/playdead" "${brief[@]}" --timeout 6s \
+    --kinds dead-process,hung-process -- ./redis_clients.py loads-script-once
+  results_are 'dead-process:failed hung-process:passed'
+  [ ! -e playdead ]
+}
+
+# tier: slow
 test_a_frozen_server_does_not_outlive_the_drill() {
   for signal in TERM KILL; do
     "$PLAYDEAD" drill --server "$redis" --down 3s --kinds hung-process -- ./redis_clients.py sound 2>"$signal.log" &

@@ -36,7 +36,7 @@ impl Report {
     pub(crate) fn verdict(&self, rows: &[&RoundReport], result: RunResult, accepted: &[&str]) -> String {
         match self {
             Self::Peer(report) => report.verdict(rows, result, accepted),
-            Self::Etcd(report) => report.verdict(rows, result, accepted, 0, Vec::new()),
+            Self::Etcd(report) => report.verdict(rows, result, accepted),
             Self::Leaders(report) => report.verdict(rows, result, accepted),
         }
     }

@@ -51,6 +51,12 @@ impl DryRun {
         Ok(())
     }
 
+    /// Adds a round of a drill whose rules depend on a lab or a cluster.
+    pub(crate) fn add_round(&mut self, text: String, earliest: Duration) {
+        let id = (self.steps.len() + 1).to_string();
+        self.steps.push(DryRunStep { id, line: 0, at: None, earliest, text, writes: None });
+    }
+
     pub(crate) fn steps(&self) -> &[DryRunStep] {
         &self.steps
     }

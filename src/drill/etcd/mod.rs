@@ -22,7 +22,7 @@ use self::health::{HealthLog, watch_health};
 pub(super) use self::judge::{BeforeFailure, Census, Changes, Counts, FailedCheck, Grace, Observations, Recording};
 pub(crate) use self::plan::{Plan, Victims};
 pub(crate) use self::report::is_after_stop;
-pub(super) use self::report::{ClusterSummary, EtcdReport};
+pub(super) use self::report::{ClusterSummary, EtcdReport, describe_verdict};
 use self::round::EtcdRounds;
 use self::split::split_plans;
 use crate::cleanup::cancel::CancelToken;
@@ -34,7 +34,7 @@ use crate::error::{Missing, Usage, is_of};
 use crate::fault::joined;
 use crate::linux::thread::{at_once, start_in};
 use crate::ops::Executor;
-use crate::recorded_run::{DryRun, DryRunStep};
+use crate::recorded_run::DryRun;
 
 const SHARED_FILES_ADVICE: &str = "with --jobs, several copies of the service run at once; if they share a fixed path, \
      move it into $PLAYDEAD_WORK, or omit --jobs";
@@ -81,11 +81,10 @@ impl EtcdOptions {
         let names_of = |etcd: &Self| [&etcd.round_names(), later].concat();
         let jobs: Vec<_> = self.split(options.jobs).iter().map(names_of).collect();
         let mut listing = DryRun::default();
-        for (number, name) in (1..).zip(names_of(self)) {
+        for name in names_of(self) {
             let earlier_rounds = jobs.iter().find_map(|names| names.iter().position(|other| *other == name));
             let earliest = options.settle * u32::try_from(earlier_rounds.unwrap_or_default())?;
-            let text = title(name);
-            listing.add(DryRunStep { id: format!("{number}"), line: 0, at: None, earliest, text, writes: None })?;
+            listing.add_round(title(name), earliest);
         }
         Ok(listing)
     }

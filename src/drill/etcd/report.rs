@@ -61,42 +61,12 @@ impl EtcdReport {
         parts
     }
 
-    /// Counts the rounds, each of which can have several `rows`, and names what has not run.
-    /// `omitted` has the rounds with two copies that have not.
-    pub(crate) fn verdict(
-        &self,
-        rows: &[&RoundReport],
-        result: RunResult,
-        accepted: &[&str],
-        pair_rounds: usize,
-        mut omitted: Vec<&str>,
-    ) -> String {
-        let mut verdict = result.text().to_owned();
-        if result == RunResult::Unmet {
-            let unmet = rows.iter().filter(|row| row.fails_drill());
-            let rounds: BTreeSet<_> = unmet.filter(|row| !is_after_stop(row)).map(|row| row.kind).collect();
-            verdict = format!("{} of {} rounds did not pass", rounds.len(), self.options.plans.len() + pair_rounds);
-        }
-        verdict.push_str(&describe_accepted(rows, accepted));
-
-        let mut outcomes = rows.iter().filter_map(|row| row.etcd.as_ref()).map(|etcd| &etcd.outcome);
-        if outcomes.any(|outcome| matches!(outcome, Outcome::StartsOnlyOnce(_))) {
-            verdict.push_str("; the service cannot be started twice");
-        }
-        let unproven = joined(rows.iter().filter(|row| is_skipped_as_unproven(row)).map(|row| row.kind), ", ");
-        if !unproven.is_empty() {
-            verdict = format!("{verdict}; not tested by this request: {unproven}");
-        }
-
-        if !rows.iter().any(|row| has_reached_fault(row)) {
-            return format!("{verdict}; no round was run");
-        }
-        omitted.extend(self.list_omitted(rows));
-        if omitted.is_empty() { verdict } else { format!("{verdict}; not run: {}", omitted.join(", ")) }
+    pub(crate) fn verdict(&self, rows: &[&RoundReport], result: RunResult, accepted: &[&str]) -> String {
+        describe_verdict(rows, result, accepted, self.options.plans.len(), &self.list_omitted(rows))
     }
 
     /// The rounds and checks that have not run.
-    fn list_omitted(&self, rows: &[&RoundReport]) -> Vec<&'static str> {
+    pub(crate) fn list_omitted(&self, rows: &[&RoundReport]) -> Vec<&'static str> {
         let has_run = |name: &str| rows.iter().any(|row| row.kind == name && has_reached_fault(row));
         if self.options.plans.is_empty() {
             return vec!["the rounds with one copy"];
@@ -128,6 +98,37 @@ impl EtcdReport {
         };
         line(&format!("{}; the service {usage}", self.describe_cluster())) + "\n"
     }
+}
+
+/// Counts the `planned` rounds, each of which can have several `rows`, and names what is `omitted`.
+pub(crate) fn describe_verdict(
+    rows: &[&RoundReport],
+    result: RunResult,
+    accepted: &[&str],
+    planned: usize,
+    omitted: &[&str],
+) -> String {
+    let mut verdict = result.text().to_owned();
+    if result == RunResult::Unmet {
+        let unmet = rows.iter().filter(|row| row.fails_drill());
+        let rounds: BTreeSet<_> = unmet.filter(|row| !is_after_stop(row)).map(|row| row.kind).collect();
+        verdict = format!("{} of {planned} rounds did not pass", rounds.len());
+    }
+    verdict.push_str(&describe_accepted(rows, accepted));
+
+    let mut outcomes = rows.iter().filter_map(|row| row.etcd.as_ref()).map(|etcd| &etcd.outcome);
+    if outcomes.any(|outcome| matches!(outcome, Outcome::StartsOnlyOnce(_))) {
+        verdict.push_str("; the service cannot be started twice");
+    }
+    let unproven = joined(rows.iter().filter(|row| is_skipped_as_unproven(row)).map(|row| row.kind), ", ");
+    if !unproven.is_empty() {
+        verdict = format!("{verdict}; not tested by this request: {unproven}");
+    }
+
+    if !rows.iter().any(|row| has_reached_fault(row)) {
+        return format!("{verdict}; no round was run");
+    }
+    if omitted.is_empty() { verdict } else { format!("{verdict}; not run: {}", omitted.join(", ")) }
 }
 
 fn has_reached_fault(round: &RoundReport) -> bool {

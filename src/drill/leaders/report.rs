@@ -4,8 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::plan::{Coordinator, PairPlan};
-use crate::drill::etcd::EtcdReport;
-use crate::drill::stage::describe_accepted;
+use crate::drill::etcd::{EtcdReport, describe_verdict};
 use crate::record::{CopyReport, PairReport, RoundReport, RunResult, line};
 use crate::render::table;
 
@@ -17,6 +16,7 @@ const FOLD_MARGIN: usize = 2;
 pub(crate) struct LeadersReport {
     /// `None` with `--server`.
     pub(crate) with_one_copy: Option<EtcdReport>,
+    pub(crate) coordinator: Coordinator,
     /// The number of rounds with two copies.
     pub(crate) rounds: usize,
     /// That of `--max-gap`.
@@ -36,25 +36,14 @@ impl LeadersReport {
     }
 
     pub(crate) fn verdict(&self, rows: &[&RoundReport], result: RunResult, accepted: &[&str]) -> String {
-        let omitted = |coordinator| {
-            let names = PairPlan::all_for(coordinator).map(|plan| plan.name);
-            names.filter(|name| !rows.iter().any(|row| row.kind == *name)).collect::<Vec<_>>()
-        };
+        let mut planned = self.rounds;
+        let mut omitted: Vec<_> = PairPlan::all_for(self.coordinator).map(|plan| plan.name).collect();
+        omitted.retain(|name| !rows.iter().any(|row| row.kind == *name));
         if let Some(etcd) = &self.with_one_copy {
-            return etcd.verdict(rows, result, accepted, self.rounds, omitted(Coordinator::Etcd));
+            planned += etcd.options.plans.len();
+            omitted.extend(etcd.list_omitted(rows));
         }
-
-        let mut verdict = result.text().to_owned();
-        if result == RunResult::Unmet {
-            let unmet = rows.iter().filter(|row| row.fails_drill()).count();
-            verdict = format!("{unmet} of {} rounds did not pass", self.rounds);
-        }
-        verdict.push_str(&describe_accepted(rows, accepted));
-        match &omitted(Coordinator::Server)[..] {
-            [] => verdict,
-            _ if rows.is_empty() => format!("{verdict}; no round was run"),
-            names => format!("{verdict}; not run: {}", names.join(", ")),
-        }
+        describe_verdict(rows, result, accepted, planned, &omitted)
     }
 }
 

@@ -21,7 +21,7 @@ use crate::fault::{PeerSpec, ProgramScope};
 use crate::id::ProcessId;
 use crate::lab::Role;
 use crate::ops::TargetSelector;
-use crate::recorded_run::{DryRun, DryRunStep};
+use crate::recorded_run::DryRun;
 
 pub(super) fn run(
     selection: &Selection,
@@ -78,9 +78,8 @@ fn place_service(args: &DrillArgs, options: &mut Options) {
 /// There are no rules to show, because the lab does not exist.
 fn print_rounds(drill: &Drill, json: bool) -> Result<ExitCode> {
     let mut listing = DryRun::default();
-    for (number, text) in (1..).zip(drill.titles()) {
-        let id = format!("{number}");
-        listing.add(DryRunStep { id, line: 0, at: None, earliest: Duration::ZERO, text, writes: None })?;
+    for title in drill.titles() {
+        listing.add_round(title, Duration::ZERO);
     }
     dry_run::print(&Heading { title: DRILL_NAME, name: DRILL_NAME, seed: 0, nodes: &[] }, &listing, json)
 }

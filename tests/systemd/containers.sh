@@ -53,6 +53,11 @@ while /busybox sleep 0.5; do
   fi
 done
 END
+  cat >client <<'END'
+while sleep 0.5; do
+  if ./busybox timeout 3 ./busybox wget -qO /dev/null "http://$PLAYDEAD_SERVER:8000/service"; then echo ok; else echo down >&2; fi
+done
+END
   echo ': >"$PLAYDEAD_WORK/leads"; exec docker run $PLAYDEAD_CONTAINER_OPTIONS "$@"' >start-candidate
   tar -cf image.tar busybox service candidate
 }
@@ -73,6 +78,13 @@ drill_pair() {
   prints_nothing find /sys/fs/cgroup -name 'playdead*'
 }
 
+# drill_server ENGINE [OPTION...]: the rounds pass only if the kill and the freeze reach the server's slice.
+drill_server() {
+  ends 0 as_user "$PLAYDEAD" drill --down 8s --timeout 2m --kinds dead-process,hung-process "${@:2}" \
+    --server "$1 run --security-opt apparmor=unconfined localhost/service /busybox httpd -f -p 8000" -- sh client
+  prints_nothing find /sys/fs/cgroup -name 'playdead*'
+}
+
 docker_runs_an_image_in_a_slice() {
   start runtime containerd --root "$PWD/containerd"
   eventually test -S /run/containerd/containerd.sock
@@ -83,6 +95,7 @@ docker_runs_an_image_in_a_slice() {
   docker import image.tar localhost/service >/dev/null
   drill_image docker
   drill_pair
+  drill_server docker
   prints_nothing docker ps --all --quiet
   systemctl stop engine runtime
 }
@@ -93,6 +106,7 @@ roots_podman_runs_an_image_in_a_slice() {
   [ "$(podman info --format '{{.Host.CgroupManager}}')" = systemd ]
   podman import --quiet image.tar localhost/service >/dev/null
   drill_image podman --privileged
+  drill_server podman --privileged
   prints_nothing podman ps --all --quiet
 }
 
@@ -101,6 +115,7 @@ rootless_podman_runs_an_image_in_a_slice_of_its_user() {
   [ "$(as_user podman info --format '{{.Host.CgroupManager}}')" = systemd ]
   as_user podman import --quiet image.tar localhost/service >/dev/null
   drill_image podman
+  drill_server podman
   prints_nothing as_user podman ps --all --quiet
 }
 

@@ -135,7 +135,7 @@ struct Helper {
 impl Guard {
     /// The helper gets its own session and no marker, so that neither Ctrl-C nor the end of an enclosing run reaches it.
     pub(crate) fn start() -> Result<Self> {
-        // A drill starts a helper for each lab, by when an upgrade may have replaced the file at playdead's path.
+        // A drill starts a helper for each lab. By then, an upgrade may have replaced the binary.
         let mut helper = Command::new("/proc/self/exe");
         helper.arg0("playdead");
         in_own_session(&mut helper).arg("guard").stdin(Stdio::piped()).stdout(Stdio::null());

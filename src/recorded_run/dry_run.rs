@@ -51,7 +51,7 @@ impl DryRun {
         Ok(())
     }
 
-    /// Adds a round of a drill whose rules depend on a lab or a cluster.
+    /// Adds a drill round without rules, which are known only at run time.
     pub(crate) fn add_round(&mut self, text: String, earliest: Duration) {
         let id = (self.steps.len() + 1).to_string();
         self.steps.push(DryRunStep { id, line: 0, at: None, earliest, text, writes: None });

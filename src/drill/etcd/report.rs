@@ -100,7 +100,7 @@ impl EtcdReport {
     }
 }
 
-/// Counts the `planned` rounds, each of which can have several `rows`, and names what is `omitted`.
+/// Builds the report's last line. A round can have several `rows`.
 pub(crate) fn describe_verdict(
     rows: &[&RoundReport],
     result: RunResult,

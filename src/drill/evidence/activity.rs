@@ -28,7 +28,7 @@ pub(crate) struct Activity {
     /// The positions in `connections` of those that the client has not closed, by inode.
     open: HashMap<Inode, usize>,
     sample_times: Vec<Duration>,
-    /// The samples without [`Sample::may_lack_processes`].
+    /// The samples without [`Sample::has_skipped_search`]. Only the warm-up needs these.
     #[serde(skip)]
     complete_sample_times: Vec<Duration>,
     /// The [`Sample::other_servers`], each with the last sample that had it.
@@ -111,7 +111,7 @@ impl Activity {
     pub(crate) fn add(&mut self, at: Duration, sample: Sample) {
         let after = self.last_sample();
         self.sample_times.push(at);
-        if !sample.may_lack_processes {
+        if !sample.has_skipped_search {
             self.complete_sample_times.push(at);
         }
         self.exchanges.extend(sample.exchanges.into_iter().map(|exchange| TimedExchange {
@@ -169,7 +169,7 @@ impl Activity {
 
     /// The first sample that was read after `time`, and has all processes that the client had by then.
     pub(crate) fn first_complete_sample_after(&self, time: Duration) -> Option<Duration> {
-        // This one may have been read long before its timestamp.
+        // Skip the first sample, which may have been read long before its timestamp.
         let first = self.samples_since(time).first()?;
         self.complete_sample_times.iter().copied().find(|at| at > first)
     }

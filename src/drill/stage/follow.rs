@@ -48,8 +48,8 @@ impl Execution<'_> {
         Ok(Some(since))
     }
 
-    /// Returns the sample at which the client's normal work begins. A sample that is late, or is the first to have one of
-    /// the client's processes, can show traffic from before `started`.
+    /// Waits for [`MIN_SAMPLES`] samples of normal work, and returns their start time. A late sample, or the first to
+    /// include a process, can show traffic from before `started`.
     fn wait_for_samples_of_work(&mut self, started: Duration) -> Result<Duration> {
         let mut since = started;
         self.wait(|log, _| {

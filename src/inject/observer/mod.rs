@@ -47,7 +47,7 @@ pub(crate) struct Sample {
     /// Why the exchanges lack short connections and UDP, if they do.
     pub(crate) blind_spot: Option<String>,
     /// Whether it may lack a new process that has moved to another cgroup. Only some samples search for those.
-    pub(crate) may_lack_processes: bool,
+    pub(crate) has_skipped_search: bool,
     /// The name of a process of the client that the fault's scope no longer includes.
     pub(crate) outside_scope: Option<String>,
     /// The lowest TCP port on which the client listens.
@@ -273,7 +273,7 @@ impl ClientObserver {
             exchanges,
             other_servers,
             blind_spot: self.blind_spot.clone().or_else(|| self.processes.first_departure()),
-            may_lack_processes: self.processes.may_lack_departures(),
+            has_skipped_search: self.processes.has_skipped_search(),
             outside_scope: self.processes.outside_scope(),
             listening_port: listening_ports.first().copied(),
             has_whole_namespace: self.namespaces.iter().any(|one| one.is_whole),

@@ -89,7 +89,7 @@ impl Processes {
         }
     }
 
-    pub(super) fn may_lack_departures(&self) -> bool {
+    pub(super) fn has_skipped_search(&self) -> bool {
         self.departures.has_skipped_search
     }
 

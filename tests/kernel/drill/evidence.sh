@@ -66,7 +66,7 @@ test_an_idle_connection_is_not_stuck_after_this_host_has_dropped_its_packets() {
   tc -n n3 -s -j qdisc show dev eth0 | jq -e '.[0].drops > 0'
 }
 
-# `snap` runs a stand-in in another cgroup.
+# Installs a fake `snap` that runs the stand-in client in another cgroup.
 install_snap() {
   elsewhere=$(findmnt -nt cgroup2 -o TARGET | sed -n 1p)/playdead-test-$RANDOM$RANDOM.scope
   echo "$elsewhere" >>"$ISOLATE_CGROUPS"

@@ -72,7 +72,6 @@ impl LeadersDrill {
     pub(super) fn report(&self) -> LeadersReport {
         LeadersReport {
             with_one_copy: self.with_one_copy().map(EtcdDrill::report),
-            coordinator: self.pair.coordinator,
             rounds: self.pair.plans.len(),
             limit: self.options.limits.for_gaps(),
         }

@@ -16,7 +16,6 @@ const FOLD_MARGIN: usize = 2;
 pub(crate) struct LeadersReport {
     /// `None` with `--server`.
     pub(crate) with_one_copy: Option<EtcdReport>,
-    pub(crate) coordinator: Coordinator,
     /// The number of rounds with two copies.
     pub(crate) rounds: usize,
     /// That of `--max-gap`.
@@ -36,8 +35,9 @@ impl LeadersReport {
     }
 
     pub(crate) fn verdict(&self, rows: &[&RoundReport], result: RunResult, accepted: &[&str]) -> String {
+        let coordinator = if self.with_one_copy.is_some() { Coordinator::Etcd } else { Coordinator::Server };
         let mut planned = self.rounds;
-        let mut omitted: Vec<_> = PairPlan::all_for(self.coordinator).map(|plan| plan.name).collect();
+        let mut omitted: Vec<_> = PairPlan::all_for(coordinator).map(|plan| plan.name).collect();
         omitted.retain(|name| !rows.iter().any(|row| row.kind == *name));
         if let Some(etcd) = &self.with_one_copy {
             planned += etcd.options.plans.len();

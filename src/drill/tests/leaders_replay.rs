@@ -32,7 +32,6 @@ fn replay(drill: &str, problems: &str) {
     let limits = Limits { gap: Some(Duration::from_secs(15)), ..Limits::default() };
     let with_one_copy = EtcdReport { cluster, options: EtcdOptions::default(), limits };
     let report = Report::Leaders(LeadersReport {
-        coordinator: Coordinator::Etcd,
         with_one_copy: Some(with_one_copy),
         rounds: rounds.len(),
         limit: limits.for_gaps(),

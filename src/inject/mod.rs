@@ -41,7 +41,7 @@ pub(crate) use netns::localhost::{served_missing_localhost, without_idle_localho
 pub(crate) use netns::processes::{connects_from_other_address, ports_served_at};
 pub(crate) use netns::sockets::Sockets;
 pub(crate) use netns::target::{NetnsSelector, NetnsTarget, deduplicate, everywhere, look_up, routable_addresses};
-pub(crate) use observer::{ClientObserver, Exchange, Flow, PeerConnection, Sample};
+pub(crate) use observer::{CLIENT_MARKER, ClientObserver, Exchange, Flow, PeerConnection, Sample};
 pub(crate) use plan::moving_addresses::taken_over;
 pub(crate) use plan::process::unaffected_connections;
 pub(crate) use preflight::fallback::cost as fallback_cost;

@@ -50,8 +50,8 @@ impl ObserverHandle {
         }
     }
 
-    pub(crate) fn add(&mut self, pid: ProcessId) -> Result<()> {
-        self.call(ObserverCall::Add(pid), |observer| observer.add(pid))
+    pub(crate) fn add(&mut self, pid: ProcessId, marker: &str) -> Result<()> {
+        self.call(ObserverCall::Add { pid, marker: marker.into() }, |observer| observer.add(pid, marker))
     }
 
     pub(crate) fn follow(&mut self, endpoints: &[SocketAddr]) -> Result<Vec<String>> {

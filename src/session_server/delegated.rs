@@ -123,7 +123,7 @@ impl Delegated {
 fn call_observer(slot: &mut Option<ObserverHandle>, call: ObserverCall) -> Result<Value> {
     let observer = slot.as_mut().context("this session has no such observer")?;
     Ok(match call {
-        ObserverCall::Add(pid) => json!(observer.add(pid)?),
+        ObserverCall::Add { pid, marker } => json!(observer.add(pid, &marker)?),
         ObserverCall::Follow(endpoints) => json!(observer.follow(&endpoints)?),
         ObserverCall::Unfollow => json!(observer.unfollow()?),
         ObserverCall::IsPeerAbsent => json!(observer.is_peer_absent()?),

@@ -23,6 +23,7 @@ use crate::drill::options::{Patterns, Stream};
 use crate::error::Missing;
 use crate::fault::time::text;
 use crate::id::ProcessId;
+use crate::inject::CLIENT_MARKER;
 use crate::lab;
 use crate::linux::container::launch::is_pointer_to_help;
 use crate::linux::netns::NetNs;
@@ -42,6 +43,8 @@ pub(crate) struct Launcher {
     /// The client's namespace. `None` means playdead's own.
     pub(crate) namespace: Option<Arc<NetNs>>,
     pub(crate) observer: ObserverHandle,
+    /// The value of [`CLIENT_MARKER`] for the commands that the observer gets.
+    pub(crate) marker: String,
     /// With `--etcd`, the endpoints that a new check gets.
     pub(crate) healthy_endpoints: Option<String>,
     /// Whether a new check runs in the observer's cgroup, as the client does.
@@ -86,6 +89,7 @@ impl Launcher {
             patterns: Patterns::default(),
             namespace: None,
             observer,
+            marker: format!("{:016x}", fastrand::u64(..)),
             healthy_endpoints: setup.etcd.as_ref().map(|etcd| etcd.endpoints_without(&[])),
             observes_checks: false,
             tls_variables: Arc::default(),
@@ -139,6 +143,9 @@ impl Launcher {
             script.env.insert(OPTIONS_VARIABLE.into(), options.clone());
         }
         let is_observed = party == Party::Client || self.observes_checks;
+        if is_observed {
+            script.env.insert(CLIENT_MARKER.into(), self.marker.clone());
+        }
         if party == Party::Check
             && let Some(endpoints) = &self.healthy_endpoints
         {
@@ -168,7 +175,7 @@ impl Launcher {
             }?;
             // The shell is still waiting for its command.
             if is_observed {
-                self.observer.add(ProcessId::of_child(&child))?;
+                self.observer.add(ProcessId::of_child(&child), &self.marker)?;
             }
             Ok(child)
         })?;

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use super::orphans::Orphans;
 use crate::id::ProcessId;
-use crate::inject::scope::with_descendants;
 use crate::linux::container::launch::is_engine_process;
-use crate::linux::process::Stat;
+use crate::linux::process::table::ProcessTable;
+use crate::linux::process::{Stat, is_session};
 use crate::linux::thread::processor_time;
 
 /// A search for descendants reads the status of every process, which is too slow for each sample.
@@ -22,15 +23,18 @@ pub(super) struct Departures {
     pub(super) departed: BTreeSet<ProcessId>,
     /// The name of the first one that left.
     pub(super) first: Option<String>,
+    /// `None` until a command has started.
+    orphans: Option<Orphans>,
     next_search: Option<Instant>,
     /// Whether the last update has left out the search, and so may have missed a process that was forked and has left.
     pub(super) has_skipped_search: bool,
 }
 
 impl Departures {
-    pub(super) fn add(&mut self, pid: ProcessId) {
+    pub(super) fn add(&mut self, pid: ProcessId, marker: &str) {
         if let Some(stat) = Stat::of(pid) {
-            self.known.entry(pid).or_insert(stat.started);
+            self.known.insert(pid, stat.started);
+            self.orphans.get_or_insert_with(|| Orphans::new(marker, &stat));
         }
     }
 
@@ -67,8 +71,14 @@ impl Departures {
         let began = processor_time();
         let mut roots = members;
         roots.extend(self.known.keys().filter(|pid| self.running(**pid).is_some()));
-        for pid in with_descendants(&Vec::from_iter(roots)) {
-            self.add(pid);
+        let table = ProcessTable::default();
+        if let Some(orphans) = &mut self.orphans {
+            roots.extend(orphans.find(&table, &roots));
+        }
+        for pid in table.with_descendants(&Vec::from_iter(roots), is_session) {
+            if let Some(stat) = table.running().get(&pid) {
+                self.known.insert(pid, stat.started);
+            }
         }
 
         let cost = processor_time().saturating_sub(began);

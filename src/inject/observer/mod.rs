@@ -7,6 +7,7 @@ mod bystanders;
 mod counters;
 mod departures;
 mod namespace;
+mod orphans;
 mod peers;
 mod processes;
 
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use self::bystanders::Bystanders;
 use self::counters::Counters;
 use self::namespace::Namespace;
+pub(crate) use self::orphans::CLIENT_MARKER;
 use self::peers::Peers;
 use self::processes::Processes;
 use super::netns::processes::listening_at;
@@ -119,9 +121,10 @@ impl ClientObserver {
         self.processes.notes()
     }
 
-    /// Adds a process of the client before it executes its program.
-    pub(crate) fn add(&mut self, pid: ProcessId) -> Result<()> {
-        self.processes.add(pid)
+    /// Adds a process of the client before it executes its program. `marker` is its value of [`CLIENT_MARKER`], which
+    /// must be the same in each call.
+    pub(crate) fn add(&mut self, pid: ProcessId, marker: &str) -> Result<()> {
+        self.processes.add(pid, marker)
     }
 
     /// Extends the client by what may carry its traffic to the peers: first the other namespaces, then the local

@@ -67,26 +67,24 @@ impl Processes {
         if let Part::Moved(program) = &self.commands { Note::texts(&program.notes) } else { Vec::new() }
     }
 
-    pub(super) fn add(&mut self, pid: ProcessId) -> Result<()> {
+    pub(super) fn add(&mut self, pid: ProcessId, marker: &str) -> Result<()> {
         match &mut self.commands {
-            Part::Moved(program) => {
-                program.add(pid)?;
-                self.departures.add(pid);
-            }
+            Part::Moved(program) => program.add(pid)?,
             Part::InOwnCgroup { .. } => bail!("internal error: the commands are in another program's cgroup"),
             Part::WithoutCgroup { pids, .. } => {
                 pids.retain(|pid| Stat::of(*pid).is_some());
                 pids.push(pid);
             }
         }
+        self.departures.add(pid, marker);
         Ok(())
     }
 
-    /// Finds the processes of the commands that have left their cgroup. They remain part of the client.
+    /// Finds the processes of the commands that have left their cgroup or, without one, their process tree. They remain
+    /// part of the client.
     pub(super) fn track_departures(&mut self) {
-        if let Part::Moved(program) = &self.commands {
-            self.departures.update(program.has_containers(), || program.processes().into_iter().flatten().collect());
-        }
+        let covers_containers = matches!(&self.commands, Part::Moved(program) if program.has_containers());
+        self.departures.update(covers_containers, || self.commands.pids().into_iter().collect());
     }
 
     pub(super) fn has_skipped_search(&self) -> bool {

@@ -101,6 +101,11 @@ pub(crate) fn is_session(pid: ProcessId) -> bool {
 
 /// Whether the process was started with this `NAME=VALUE` in its environment, and has not overwritten it.
 pub fn has_variable(pid: ProcessId, variable: &str) -> bool {
+    find_variable(pid, variable) == Some(true)
+}
+
+/// Like [`has_variable`], but `None` if the environment is empty or unreadable, which another `execve` can cause.
+pub(crate) fn find_variable(pid: ProcessId, variable: &str) -> Option<bool> {
     let mut environment = read(pid, "environ");
     if environment.as_ref().is_some_and(Vec::is_empty) {
         // During `execve`, both the environment and the command line are empty. Kernel threads have no program.
@@ -108,7 +113,8 @@ pub fn has_variable(pid: ProcessId, variable: &str) -> bool {
         poll_until(Instant::now() + EXEC_TIMEOUT, || !is_in_exec());
         environment = read(pid, "environ");
     }
-    environment.is_some_and(|all| all.split(|byte| *byte == 0).any(|entry| entry == variable.as_bytes()))
+    let entries = environment.filter(|entries| !entries.is_empty())?;
+    Some(entries.split(|byte| *byte == 0).any(|entry| entry == variable.as_bytes()))
 }
 
 /// Fields of `/proc/PID/stat` (`proc_pid_stat(5)`).

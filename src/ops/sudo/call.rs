@@ -72,7 +72,7 @@ pub(crate) enum FaultCall {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum ObserverCall {
-    Add(ProcessId),
+    Add { pid: ProcessId, marker: String },
     Follow(Vec<SocketAddr>),
     Unfollow,
     IsPeerAbsent,

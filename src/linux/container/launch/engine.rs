@@ -18,6 +18,9 @@ use crate::linux::process::tool::{Tool, ToolError};
 use crate::linux::process::{self, Stat, environment};
 
 const ENGINE_PROGRAMS: [&str; 5] = ["docker", "podman", "conmon", "runc", "crun"];
+/// The prefixes of the names of what Podman leaves running for its namespaces, networks and storage.
+const PODMAN_DAEMONS: [&str; 7] =
+    ["catatonit", "slirp4netns", "pasta", "passt", "rootlessport", "aardvark-dns", "fuse-overlayfs"];
 const EMPTY_TAR_ARCHIVE: [u8; 1024] = [0; 1024];
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -167,4 +170,10 @@ pub(crate) fn is_engine_process(pid: ProcessId) -> bool {
     let name = Stat::of(pid).map_or_default(|stat| stat.name);
     let executable = process::program(pid).unwrap_or_default();
     ENGINE_PROGRAMS.iter().any(|program| name == *program || executable.ends_with(program))
+}
+
+/// Whether a process without its parent works for a container engine.
+pub(crate) fn is_engine_daemon(pid: ProcessId) -> bool {
+    let name = Stat::of(pid).map_or_default(|stat| stat.name);
+    PODMAN_DAEMONS.iter().any(|prefix| name.starts_with(prefix)) || is_engine_process(pid)
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::engine::{LaunchEngine, is_engine_process, is_pointer_to_help};
+pub(crate) use self::engine::{LaunchEngine, is_engine_daemon, is_engine_process, is_pointer_to_help};
 pub(crate) use self::network::Network;
 use crate::error::all_of;
 

@@ -18,7 +18,7 @@ use super::verb::Verb;
 use crate::cluster::{KubePod, Via};
 use crate::id::ProcessId;
 use crate::linux::container::Control;
-use crate::linux::process::privilege::in_own_session;
+use crate::linux::process::privilege::{in_own_session, with_callers_file_limit};
 use crate::linux::thread::lock;
 
 /// The environment variable that only step commands get. Its value is unique to the run.
@@ -137,7 +137,7 @@ impl Guard {
     pub(crate) fn start() -> Result<Self> {
         // A drill starts a helper for each lab. By then, an upgrade may have replaced the binary.
         let mut helper = Command::new("/proc/self/exe");
-        helper.arg0("playdead");
+        with_callers_file_limit(helper.arg0("playdead"));
         in_own_session(&mut helper).arg("guard").stdin(Stdio::piped()).stdout(Stdio::null());
         helper.env_remove(MARKER).env_remove(COMMAND_MARKER);
         let mut child = helper.spawn().context("cannot start the cleanup process")?;

@@ -1,10 +1,9 @@
-//! Reads the capabilities and limits of this process, and how it got them.
+//! Reads the capabilities of this process, and how it got them.
 
 use std::fs;
 
 use anyhow::{Context, Result};
 use nix::sys::prctl::get_no_new_privs;
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::{User, geteuid, getuid};
 use procfs_core::FromRead;
 use procfs_core::process::Status;
@@ -84,12 +83,6 @@ pub fn is_started_for_other_user() -> bool {
     let uid = || getuid().to_string();
     let name = || User::from_uid(getuid()).ok().flatten().map_or_default(|user| user.name);
     differs("SUDO_UID", uid) || differs("PKEXEC_UID", uid) || differs("DOAS_USER", name)
-}
-
-/// Raises `RLIMIT_NOFILE` to the hard limit, because a host may have more namespaces than the usual limit of 1024.
-pub fn allow_more_files() {
-    // If this fails, each namespace that cannot be opened is reported later.
-    let _ = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, most)| setrlimit(Resource::RLIMIT_NOFILE, most, most));
 }
 
 /// Whether this process was started with the signal ignored, as `nohup` does for `SIGHUP`. False without `/proc`, and

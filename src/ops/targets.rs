@@ -7,8 +7,8 @@ use crate::cluster::{Cluster, Node, ResolvedNode};
 use crate::error::{Missing, NotRunning, Usage, all_of, is_of};
 use crate::inject::{NetnsSelector, NetnsTarget, Survey, deduplicate, everywhere};
 use crate::lab;
+use crate::linux::process::file_limit::allow_more_files;
 use crate::linux::process::tool::is_timeout;
-use crate::linux::rights::allow_more_files;
 
 /// A namespace as the user named it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

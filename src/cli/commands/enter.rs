@@ -20,6 +20,7 @@ pub(in crate::cli) fn run(socket: Option<&str>) -> Result<ExitCode> {
     let Some(socket) = socket else { return Ok(ExitCode::SUCCESS) };
     let caller = calling_user().ok_or_else(|| Usage("enter is internal; use --inside with a fault".into()))?;
     let Received::<Request> { caller, request, reader } = sudo_socket::receive(socket, caller)?;
+    request.file_limit.keep_for_programs();
     let ns = request.inside.open()?;
 
     let mut command = process::Command::new(&request.program);

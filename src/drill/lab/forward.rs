@@ -4,22 +4,33 @@
 //! and faults match only the members' addresses, so no fault affects it.
 
 use std::io::{self, ErrorKind};
-use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, ToSocketAddrs};
+use std::os::fd::{AsFd, AsRawFd};
 use std::str::FromStr;
-use std::thread;
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use derive_more::Display;
-use socket2::SockRef;
+use nix::errno::Errno;
+use socket2::{Domain, SockRef, Socket, Type};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::runtime;
+use tokio::task::JoinSet;
 
 use crate::linux::netns::NetNs;
-use crate::linux::rights::allow_more_files;
-use crate::linux::thread::{start, start_in};
+use crate::linux::process::file_limit::{FileLimit, allow_more_files};
+use crate::linux::thread::start;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// The file descriptors that the relays leave to drill, which cannot observe the service without any.
+const RESERVED_FILES: u64 = 128;
 const SYNTAX: &str = "expected PORT or LOCAL:HOST:PORT, e.g. 6379 or 5432:db1:5432";
+
+/// All relays share the limit of this process.
+static REACHED_FILE_LIMIT: OnceLock<u64> = OnceLock::new();
 
 #[derive(Debug, Clone, PartialEq, Eq, Display)]
 #[display("port {port} of {}", host.as_deref().unwrap_or("this host"))]
@@ -60,7 +71,7 @@ impl Forward {
         };
         let mut first_error = None;
         for address in addresses {
-            match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
+            match std::net::TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
                 Ok(_) => return Ok(address),
                 Err(error) => first_error = first_error.or(Some(error)),
             }
@@ -73,11 +84,11 @@ fn loopback(port: u16) -> [SocketAddr; 2] {
     [(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]
 }
 
-/// Accepts connections until it is dropped.
+/// Serves connections on one thread until it is dropped.
 pub(crate) struct Relay {
     /// Where it listens in the lab.
     pub(super) endpoints: Vec<SocketAddr>,
-    listeners: Vec<TcpListener>,
+    listeners: Vec<Socket>,
 }
 
 impl Relay {
@@ -85,80 +96,113 @@ impl Relay {
     pub(super) fn start(forward: &Forward, ns: &NetNs) -> Result<Self> {
         let server = forward.find_server().with_context(|| format!("--forward: cannot connect to {forward}"))?;
         allow_more_files();
-        // Without a thread, the connection is closed.
-        let relay = move |client| drop(start(move || serve(&client, server)));
-        Self::listen(loopback(forward.local_port).into(), ns, relay).context("--forward")
+        Self::listen(loopback(forward.local_port).into(), ns, Some(server)).context("--forward")
     }
 
     /// Closes each connection at once, as a proxy does whose server is dead.
     pub(crate) fn without_server(endpoints: Vec<SocketAddr>, ns: &NetNs) -> Result<Self> {
-        Self::listen(endpoints, ns, drop)
+        Self::listen(endpoints, ns, None)
     }
 
-    fn listen(
-        endpoints: Vec<SocketAddr>,
-        ns: &NetNs,
-        handle: impl Fn(TcpStream) + Copy + Send + 'static,
-    ) -> Result<Self> {
-        let mut relay = Self { endpoints, listeners: Vec::new() };
-        for endpoint in &relay.endpoints {
-            let listener = ns.run(|| TcpListener::bind(endpoint))?;
-            let listener = listener.with_context(|| format!("cannot listen on {endpoint}"))?;
-            relay.listeners.push(listener.try_clone()?);
-            start(move || accept_all(&listener, handle))?;
+    /// Fails once any relay has reset a connection for lack of file descriptors, so that the service is not blamed.
+    pub(crate) fn check_file_limit() -> Result<()> {
+        if let Some(limit) = REACHED_FILE_LIMIT.get() {
+            bail!(
+                "--forward needs two open files for each connection, and has reached the limit of {limit}; raise \
+                 `ulimit -Hn`, or check whether the service leaks connections"
+            );
         }
+        Ok(())
+    }
+
+    fn listen(endpoints: Vec<SocketAddr>, ns: &NetNs, server: Option<SocketAddr>) -> Result<Self> {
+        let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+        let mut relay = Self { endpoints, listeners: Vec::new() };
+        let mut tasks = JoinSet::new();
+        for &endpoint in &relay.endpoints {
+            let listener = ns.run(|| bind(endpoint))?.with_context(|| format!("cannot listen on {endpoint}"))?;
+            relay.listeners.push(listener.try_clone()?);
+            let _in_runtime = runtime.enter();
+            tasks.spawn(accept_all(TcpListener::from_std(listener.into())?, server));
+        }
+        start(move || runtime.block_on(tasks.join_all()))?;
         Ok(relay)
     }
 }
 
 impl Drop for Relay {
-    /// This makes `accept` fail with `EINVAL`.
+    /// This frees the ports at once. It also makes `accept` fail with `EINVAL`, which ends the thread.
     fn drop(&mut self) {
         for listener in &self.listeners {
-            let _ = SockRef::from(listener).shutdown(Shutdown::Both);
+            let _ = listener.shutdown(Shutdown::Both);
         }
     }
 }
 
-fn accept_all(listener: &TcpListener, handle: impl Fn(TcpStream)) {
-    for client in listener.incoming() {
-        match client {
-            Ok(client) => handle(client),
+fn bind(endpoint: SocketAddr) -> io::Result<Socket> {
+    let listener = Socket::new(Domain::for_address(endpoint), Type::STREAM.nonblocking(), None)?;
+    listener.set_reuse_address(true)?;
+    listener.bind(&endpoint.into())?;
+    // The kernel reduces the backlog to `net.core.somaxconn`.
+    listener.listen(i32::MAX)?;
+    Ok(listener)
+}
+
+async fn accept_all(listener: TcpListener, server: Option<SocketAddr>) {
+    loop {
+        match listener.accept().await {
+            Ok((client, _)) => {
+                if let Some(server) = server {
+                    start_relaying(client, server);
+                }
+            }
             Err(error) if error.kind() == ErrorKind::InvalidInput => return,
-            Err(_) => thread::sleep(ACCEPT_RETRY_PAUSE),
+            Err(_) => tokio::time::sleep(ACCEPT_RETRY_PAUSE).await,
         }
     }
 }
 
-fn serve(client: &TcpStream, server: SocketAddr) -> Result<()> {
-    let server = &TcpStream::connect_timeout(&server, CONNECT_TIMEOUT).inspect_err(|_| reset(client))?;
-    thread::scope(|scope| {
-        start_in(scope, || copy(server, client))?;
-        copy(client, server);
-        Ok(())
-    })
-}
-
-/// Passes on EOF as EOF, and an error as a reset.
-fn copy(mut from: &TcpStream, mut to: &TcpStream) {
-    let _ = to.set_nodelay(true);
-    if io::copy(&mut from, &mut to).is_ok() {
-        let _ = to.shutdown(Shutdown::Write);
-    } else {
-        reset(from);
-        reset(to);
+/// Opens the second socket before the next `accept`, so that a burst of connections cannot take the reserved files.
+fn start_relaying(client: TcpStream, server: SocketAddr) {
+    match open_socket(server) {
+        Ok(socket) => drop(tokio::spawn(serve(client, socket, server))),
+        Err(_) => reset(client),
     }
 }
 
-/// Wakes the socket's reader, and makes its close send an RST.
-fn reset(stream: &TcpStream) {
-    let _ = SockRef::from(stream).set_linger(Some(Duration::ZERO));
-    let _ = stream.shutdown(Shutdown::Read);
+fn open_socket(server: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = if server.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    // A new file gets the lowest free descriptor.
+    let open_files = u64::from(socket.as_raw_fd().cast_unsigned());
+    let limit = FileLimit::current()?.soft;
+    if open_files + RESERVED_FILES >= limit {
+        REACHED_FILE_LIMIT.get_or_init(|| limit);
+        return Err(Errno::EMFILE.into());
+    }
+    Ok(socket)
+}
+
+/// Passes on EOF as EOF, and an error as a reset. Only the kernel's timeout limits the connection attempt, because a
+/// burst can overflow the server's backlog for several seconds.
+async fn serve(mut client: TcpStream, socket: TcpSocket, server: SocketAddr) {
+    let Ok(mut server) = socket.connect(server).await else { return reset(client) };
+    let _ = client.set_nodelay(true);
+    let _ = server.set_nodelay(true);
+    if copy_bidirectional(&mut client, &mut server).await.is_err() {
+        reset(client);
+        reset(server);
+    }
+}
+
+/// Closes the socket with an RST.
+fn reset(stream: impl AsFd) {
+    let _ = SockRef::from(&stream).set_linger(Some(Duration::ZERO));
 }
 
 #[cfg(test)]
 mod tests {
     use std::io::{Read, Write};
+    use std::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -176,11 +220,13 @@ mod tests {
 
     /// The client's and the server's end of one relayed connection.
     fn connect() -> [TcpStream; 2] {
-        let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+        let relay = bind("127.0.0.1:0".parse().unwrap()).map(TcpListener::from).unwrap();
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let client = TcpStream::connect(relay.local_addr().unwrap()).unwrap();
         let address = server.local_addr().unwrap();
-        thread::spawn(move || serve(&relay.accept().unwrap().0, address));
+        let runtime = runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let accept = async move { accept_all(relay.try_into().unwrap(), Some(address)).await };
+        std::thread::spawn(move || runtime.block_on(accept));
         [client, server.accept().unwrap().0]
     }
 
@@ -199,8 +245,11 @@ mod tests {
     #[test]
     fn a_reset_stays_a_reset() {
         let [mut client, server] = connect();
-        reset(&server);
-        drop(server);
+        reset(server);
         assert_eq!(client.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
+
+        let [client, mut server] = connect();
+        reset(client);
+        assert_eq!(server.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
     }
 }

@@ -19,6 +19,7 @@ use super::watched::{Change, WatchedService};
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::Guard;
 use crate::drill::evidence::Observed;
+use crate::drill::lab::Relay;
 use crate::drill::options::{Judge, Options};
 use crate::linux::process::usage::Usage;
 use crate::linux::thread::lock;
@@ -170,6 +171,7 @@ impl Client {
 
     /// Does whatever is due. No run or request starts between calls.
     pub(crate) fn poll(&mut self) -> Result<()> {
+        Relay::check_file_limit()?;
         self.poll_process()?;
         if self.startup.is_some()
             && self.service.as_ref().is_some_and(|service| self.launcher.take_conflict(&service.command))

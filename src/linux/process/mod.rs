@@ -5,6 +5,7 @@ pub(crate) mod caller;
 pub mod cgroup;
 pub mod child;
 pub(crate) mod environment;
+pub(crate) mod file_limit;
 pub(crate) mod output;
 pub mod privilege;
 pub(crate) mod pty;

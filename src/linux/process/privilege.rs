@@ -16,7 +16,7 @@ use nix::unistd::{
 };
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities, set_thread_groups};
 
-use super::environment;
+use super::{environment, file_limit};
 use crate::linux::rights::Rights;
 use crate::linux::thread::on_own_thread;
 
@@ -53,8 +53,10 @@ impl Privilege {
         if let Self::Dropped(user) = self { user.as_ref() } else { None }
     }
 
-    /// Applies these privileges to the command. Starting it fails if this process may not switch to the user.
+    /// Applies these privileges and the caller's limit on open files to the command. Starting it fails if this process
+    /// may not switch to the user.
     pub fn apply<'a>(&self, command: &'a mut Command) -> &'a mut Command {
+        with_callers_file_limit(command);
         let Self::Dropped(user) = self else { return command };
         if let Some(variables) = user.as_ref().and_then(environment::kept_for) {
             environment::inherit(command, variables);
@@ -94,6 +96,11 @@ pub(super) fn before_exec(
 ) -> &mut Command {
     // SAFETY: the closure runs between fork and exec and makes system calls only, all async-signal-safe.
     unsafe { command.pre_exec(act) }
+}
+
+/// Starts the program with the caller's limit on open files.
+pub(crate) fn with_callers_file_limit(command: &mut Command) -> &mut Command {
+    before_exec(command, || Ok(file_limit::restore()?))
 }
 
 /// Starts the program in its own session. Without a controlling terminal, it can neither inject input into this

@@ -12,7 +12,7 @@ use anyhow::Result;
 
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::service::ServiceId;
-use crate::drill::lab::LabHost;
+use crate::drill::lab::{LabHost, Relay};
 use crate::drill::leaders::{Coordinator, PairOptions};
 use crate::drill::service::{CheckRun, Launcher, Log, Party, RepeatedCommand, RunningService};
 use crate::drill::stage::RoundContext;
@@ -111,6 +111,7 @@ impl ServiceCopy {
 
     /// Looks for its first connection to the coordinator, counts the answers, and runs `--ready` if that is on.
     pub(super) fn poll(&mut self) -> Result<()> {
+        Relay::check_file_limit()?;
         let needs_samples = self.connected.is_none() || self.answers.is_some();
         if needs_samples && self.is_running() && Instant::now() >= self.next_sample {
             self.sample()?;

@@ -24,8 +24,13 @@ pub(crate) fn line(text: &str) -> String {
 
     let command_start = COMMAND_MARKERS.iter().filter_map(|marker| text.find(marker)).min();
     let (problem, advice) = text.split_at(command_start.unwrap_or(text.len()));
-    let words: Vec<_> = problem.split(' ').map(|word| cut(word, LONGEST_WORD)).collect();
-    plain(&(cut(&words.join(" "), LONGEST_LINE) + advice))
+    let mut words = String::new();
+    for word in problem.split(' ') {
+        words += &cut(word, LONGEST_WORD);
+        words.push(' ');
+    }
+    words.pop();
+    plain(&(cut(&words, LONGEST_LINE) + advice))
 }
 
 /// The most bytes that [`cut`] gives up to avoid splitting a word.

@@ -1,6 +1,7 @@
 //! The stdin and stdout of a session.
 
-use std::io::{self, BufRead, ErrorKind, Read, Write};
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, Write};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, TrySendError, channel, sync_channel};
@@ -11,25 +12,22 @@ use anyhow::{Context, Result};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
 
+use super::line::{Line, RawRequest, invalid, read_line};
 use crate::error::Usage;
 use crate::linux::container::engine_proxy;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::signals::{Signals, is_terminating};
 use crate::linux::thread::{lock, start};
+use crate::record;
 use crate::session::engines::{EngineAnswer, EngineCall};
 use crate::session::protocol::Reply;
-use crate::{record, render};
 
-/// Maximum length of a request, without its newline.
-const MAX_LINE_MIB: u64 = 16;
 /// Less than the default time that `playdead heal` waits for a holder.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(5);
 const FULL_QUEUE_DELAY: Duration = Duration::from_micros(500);
-
-/// A line of input, or the error for one that is too long.
-type Line = Result<Vec<u8>, Usage>;
 
 /// What a session waits for. The reader thread sends requests as lines.
 pub(super) enum Input<Request = Result<Map<String, Value>, Usage>> {
@@ -55,7 +53,7 @@ pub(super) struct Channel {
     shared: Arc<Shared>,
     is_closed: bool,
     /// The `id` of the last request, which its reply repeats.
-    id: Option<Value>,
+    id: Option<Box<RawValue>>,
     exits_with_reader: bool,
     error_format: ErrorFormat,
     catches_terminating_signals: bool,
@@ -164,11 +162,7 @@ impl Channel {
         }
         let timeout = deadline.map_or(Duration::MAX, |deadline| deadline.saturating_duration_since(Instant::now()));
         match self.inputs.recv_timeout(timeout) {
-            Ok(Input::Request(line)) => {
-                let mut request = line.and_then(|line| parse_request(&line));
-                self.id = request.as_mut().ok().and_then(|request| request.remove("id"));
-                Input::Request(request)
-            }
+            Ok(Input::Request(line)) => Input::Request(self.parse_line(line)),
             Ok(Input::Woken) => Input::Woken,
             Ok(Input::Interrupted) => {
                 self.shared.has_pending_interrupt.store(false, Ordering::SeqCst);
@@ -180,6 +174,14 @@ impl Channel {
                 Input::Closed
             }
         }
+    }
+
+    fn parse_line(&mut self, line: Line) -> Result<Map<String, Value>, Usage> {
+        self.id = None;
+        let line = line?;
+        let mut request = RawRequest::split(&line)?;
+        self.id = request.take_id();
+        request.parse()
     }
 
     /// Waits only for a request. Returns `None` at EOF or at the deadline.
@@ -207,11 +209,15 @@ impl Channel {
                 report.flatten();
             }
         }
-        let mut reply = json!(reply);
-        if let Some(id) = &self.id {
-            reply["id"] = id.clone();
+        let reply = json!(reply);
+        let mut fields = BTreeMap::new();
+        for (field, value) in reply.as_object().into_iter().flatten() {
+            fields.insert(field.as_str(), to_raw_value(value)?);
         }
-        print(&reply)
+        if let Some(id) = &self.id {
+            fields.insert("id", id.clone());
+        }
+        print(&fields)
     }
 
     /// From now on, the process exits as soon as the client closes stdout. The kernel then removes the held faults.
@@ -231,7 +237,7 @@ impl Channel {
 
 /// Writes one line. Returns whether the client still reads.
 pub(super) fn print(message: &impl Serialize) -> Result<bool> {
-    let line = render::json(&json!(message));
+    let line = record::json(&serde_json::to_string(message)?) + "\n";
     let mut stdout = io::stdout().lock();
     match stdout.write_all(line.as_bytes()).and_then(|()| stdout.flush()) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
@@ -267,30 +273,6 @@ fn read_stdin(inputs: &SyncSender<Input<Line>>, answers: Sender<Line>, shared: &
     let _ = inputs.send(Input::Closed);
 }
 
-/// Returns `None` at EOF. A line that is too long is discarded up to its newline.
-fn read_line(input: &mut impl BufRead) -> Option<Line> {
-    let mut line = Vec::new();
-    let limit = (MAX_LINE_MIB << 20) + 1;
-    let length = input.take(limit).read_until(b'\n', &mut line).ok()?;
-    if length as u64 == limit && !line.ends_with(b"\n") {
-        input.skip_until(b'\n').ok()?;
-        return Some(Err(Usage(format!("invalid request: the line is longer than the limit of {MAX_LINE_MIB} MiB"))));
-    }
-    (length > 0).then_some(Ok(line))
-}
-
-/// Does not deserialize into a map directly, because serde's type error would quote a string with its credentials.
-fn parse_request(line: &[u8]) -> Result<Map<String, Value>, Usage> {
-    match serde_json::from_slice(line).map_err(|error| invalid(&error))? {
-        Value::Object(request) => Ok(request),
-        _ => Err(Usage("invalid request: expected a JSON object".into())),
-    }
-}
-
 pub(super) fn parse<T: DeserializeOwned>(request: impl Into<Value>) -> Result<T, Usage> {
     serde_json::from_value(request.into()).map_err(|error| invalid(&error))
-}
-
-pub(super) fn invalid(error: &serde_json::Error) -> Usage {
-    Usage(format!("invalid request: {error}"))
 }

@@ -3,4 +3,4 @@
 mod protocol;
 mod table_index;
 
-testkit::shell_modules!(sudo, version);
+testkit::shell_modules!(sizes, sudo, version);

@@ -24,7 +24,7 @@ const ROWS: &[(&str, &[&str])] = &[
     ("after expanding", &["scenario/file/expand.rs MAX_STEPS", "scenario/file/expand.rs MAX_PLAN_BYTES"]),
     ("value from `pick`", &["scenario/steps/pick.rs MAX_VALUE_BYTES"]),
     ("A storm", &["scenario/storm/mod.rs MAX_FAULTS"]),
-    ("request line", &["session_server/channel.rs MAX_LINE_MIB << 20"]),
+    ("request line", &["session_server/line.rs MAX_LINE_MIB << 20"]),
     ("`rebooted` tracks", &["nft/compile/mod.rs FILLED_SIZE", "nft/compile/mod.rs FRESH_LIFE"]),
     ("scope tracks", &["nft/compile/scope/flows.rs MAX_ELEMENTS / 2", "nft/compile/scope/flows.rs IDLE_TIMEOUT"]),
     ("queue of a `slow`", &["inject/slow/queue.rs MAX_BYTES"]),

@@ -40,7 +40,7 @@ pub use peer::{
     Host, IMPLIED, Members, PeerSpec, Ports, ResolvedPeer, checked, is_single, list_peer_names, list_peers, meet,
     named, parse_peers,
 };
-pub(crate) use peer::{deserialize_peers, has_endpoint, has_host, parse_endpoint};
+pub(crate) use peer::{PeerIndex, deserialize_peers, has_endpoint, has_host, parse_endpoint};
 pub(crate) use request::ResolvedRequest;
 pub use request::{FaultRequest, Overrides, PartitionRequest, Sides, parse_hosts, parse_names_or_peers, same_family};
 pub use scope::{Contact, ProgramScope, ResolvedScope};

@@ -15,7 +15,7 @@ use serde_with::{DeserializeFromStr, SerializeDisplay};
 use super::kind::{Connections, Direction, Kind, Loss, LossScope, Proto};
 use super::macs::MacAddresses;
 use super::netns::socket_owner::ControlGroup;
-use super::peer::{ResolvedPeer, has_endpoint, named, named_iter};
+use super::peer::{PeerIndex, ResolvedPeer, has_endpoint, named, named_iter};
 use super::scope::ResolvedScope;
 use crate::id::ProcessId;
 
@@ -307,13 +307,7 @@ impl Fault {
         let mut with: Vec<_> = self.with.iter().map(ToString::to_string).collect();
         peers.sort_unstable();
         with.sort();
-        // The peers' own ports are the default, so they do not count.
-        let mut connects_to: Vec<_> = self
-            .connects_to
-            .iter()
-            .filter(|port| port.is_named() && !self.peers.iter().any(|peer| peer.covers(port)))
-            .map(ToString::to_string)
-            .collect();
+        let mut connects_to: Vec<_> = self.chosen_connects_to().iter().map(ToString::to_string).collect();
         connects_to.sort();
         let kind = match self.kind {
             Kind::Lossy(Loss { per_myriad, scope: LossScope::Connection { .. } }) => {
@@ -331,6 +325,15 @@ impl Fault {
         let scope = self.scope.as_ref().map_or_default(|scope| format!(" scope {scope}"));
         let text = format!("{kind} {direction} {proto} {peers:?} {with:?}{connects_to}{unheard}{except}{scope}");
         fnv1a(&text)
+    }
+
+    /// [`connects_to`](Self::connects_to) without the peers' own ports, which are the default.
+    fn chosen_connects_to(&self) -> Vec<&ResolvedPeer> {
+        if self.connects_to.is_empty() {
+            return Vec::new();
+        }
+        let peers = PeerIndex::new(&self.peers);
+        self.connects_to.iter().filter(|port| port.is_named() && !peers.covers(port)).collect()
     }
 }
 

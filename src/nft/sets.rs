@@ -97,7 +97,7 @@ pub(super) fn exceptions(fault: &Fault, neighbours: &[IpNet]) -> Vec<Set> {
 }
 
 fn without_ports(nets: &[IpNet]) -> Vec<ResolvedPeer> {
-    nets.iter().map(|net| ResolvedPeer { net: *net, ports: None, label: None }).collect()
+    nets.iter().copied().map(ResolvedPeer::of_net).collect()
 }
 
 /// The peers with ports of one family, with one element per protocol.

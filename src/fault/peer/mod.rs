@@ -1,6 +1,7 @@
 //! Peers, before and after name resolution.
 
 mod go_dsn;
+mod index;
 mod json;
 mod libpq;
 mod parameters;
@@ -21,6 +22,7 @@ use serde_with::{DeserializeFromStr, SerializeDisplay};
 use crate::fault::text::list::joined;
 use crate::id::ProcessId;
 
+pub(crate) use index::PeerIndex;
 pub(crate) use json::deserialize_peers;
 pub(crate) use parse::parse_endpoint;
 pub use parse::parse_peers;
@@ -241,6 +243,11 @@ impl ResolvedPeer {
         Self { net: address.into(), ports: None, label: Some(IMPLIED.to_owned()) }
     }
 
+    /// All ports of these addresses.
+    pub(crate) fn of_net(net: IpNet) -> Self {
+        Self { net, ports: None, label: None }
+    }
+
     /// Whether the user named it, as opposed to it being implied by another peer.
     pub fn is_named(&self) -> bool {
         self.label.as_deref() != Some(IMPLIED)
@@ -310,20 +317,10 @@ fn wholes<'a>(peers: impl Iterator<Item = &'a ResolvedPeer>) -> impl Iterator<It
     peers.map(ResolvedPeer::whole).filter(move |whole| previous.replace(whole.clone()).as_ref() != Some(whole))
 }
 
-/// Whether any of `ours` overlaps any of `theirs`. Sorting avoids comparing every pair.
+/// Whether any of `ours` overlaps any of `theirs`.
 pub fn meet(ours: &[ResolvedPeer], theirs: &[ResolvedPeer]) -> bool {
-    let mut all: Vec<_> = ours.iter().map(|our| (our, 0)).chain(theirs.iter().map(|their| (their, 1))).collect();
-    all.sort_unstable_by_key(|(target, _)| target.net);
-    // Two prefixes are either disjoint or nested, and a prefix sorts before those that it contains.
-    let mut around: Vec<(&ResolvedPeer, usize)> = Vec::new();
-    all.into_iter().any(|(target, side)| {
-        while around.last().is_some_and(|(last, _)| !last.net.contains(&target.net)) {
-            around.pop();
-        }
-        let is_met = around.iter().any(|(other, of)| *of != side && other.meets(target));
-        around.push((target, side));
-        is_met
-    })
+    let theirs = PeerIndex::new(theirs);
+    ours.iter().any(|our| theirs.meets(our))
 }
 
 /// The label of a target that is its own peer, and has no usable name.
@@ -413,6 +410,17 @@ mod tests {
         ) {
             let expected = ours.iter().any(|our| theirs.iter().any(|their| our.meets(their)));
             prop_assert_eq!(meet(&ours, &theirs), expected);
+        }
+
+        #[test]
+        fn an_index_answers_like_a_search_of_its_peers(
+            peers in prop::collection::vec(target(), 0..24), wanted in prop::collection::vec(target(), 8)
+        ) {
+            let index = PeerIndex::new(&peers);
+            for one in wanted.iter().chain(&peers) {
+                prop_assert_eq!(index.covers(one), peers.iter().any(|peer| peer.covers(one)));
+                prop_assert_eq!(index.meets(one), peers.iter().any(|peer| peer.meets(one)));
+            }
         }
     }
 

@@ -9,13 +9,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail};
-use ipnet::IpNet;
 
 use super::connections;
 use super::connections::Closed;
 use super::keepalive::Keepalive;
 use super::takeover::describe_released;
-use crate::fault::{Fault, Lifetime, Name, Note, ResolvedPeer, in_place, list_peers};
+use crate::fault::{Fault, Lifetime, Name, Note, PeerIndex, ResolvedPeer, in_place, list_peers};
 use crate::inject::companion;
 use crate::inject::evidence::escape::{FaultView, LeakChecks, Stage};
 use crate::inject::evidence::leak::LeakWatch;
@@ -534,15 +533,16 @@ fn replacement_note(old: &ActiveFault, new: &Fault) -> Option<String> {
         format!("replaced {name}: {} {} is no longer active{scope}", old.kind_name(), list_peers(peers))
     };
     // Replacing a dead host by a dead process on that host is intended.
-    let is_covered = |peer: &ResolvedPeer| {
-        new.peers.iter().any(|new| new.covers(peer) || (peer.ports.is_none() && new.net.contains(&peer.net)))
-    };
+    let new_hosts = PeerIndex::of_nets(new.peers.iter().map(|peer| peer.net));
+    let new_peers = PeerIndex::new(&new.peers);
+    let is_covered = |peer: &ResolvedPeer| new_peers.covers(peer) || (peer.ports.is_none() && new_hosts.covers(peer));
     let healed: Vec<_> = old.peers.iter().filter(|peer| !is_covered(peer)).cloned().collect();
     if !healed.is_empty() {
         return Some(ended(&healed, ""));
     }
-    let is_within = |end: &IpNet| new.with.iter().any(|with| with.contains(end));
-    let is_narrower = !new.with.is_empty() && (old.with.is_empty() || !old.with.iter().all(is_within));
+    let new_with = PeerIndex::of_nets(new.with.iter().copied());
+    let is_within = old.with.iter().all(|net| new_with.covers(&ResolvedPeer::of_net(*net)));
+    let is_narrower = !new.with.is_empty() && (old.with.is_empty() || !is_within);
     is_narrower.then(|| ended(&old.peers, " outside the new --with addresses"))
 }
 

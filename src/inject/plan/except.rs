@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use anyhow::Result;
 use ipnet::{IpNet, Ipv6Net};
 
-use crate::fault::{Fault, Kind, NetnsFacts, Note, Ports, Proto, ResolvedPeer, has_host, list_peers, same_family};
+use crate::fault::{Fault, Kind, NetnsFacts, Note, PeerIndex, Ports, Proto, ResolvedPeer, list_peers, same_family};
 use crate::linux::snapshot::Snapshot;
 
 const LINK_LOCAL: IpNet = IpNet::V6(Ipv6Net::new_assert(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0), 10));
@@ -18,6 +18,7 @@ pub(super) fn spared_neighbours(snapshot: &Snapshot, fault: &Fault, facts: &Netn
         return Ok(Vec::new());
     }
     let in_transit = is_in_transit(fault, facts);
+    let named = PeerIndex::of_nets(fault.peers.iter().map(|peer| peer.whole().net));
     let mut spared = Vec::new();
     for exception in &fault.except {
         spared.push(exception.net);
@@ -28,7 +29,7 @@ pub(super) fn spared_neighbours(snapshot: &Snapshot, fault: &Fault, facts: &Netn
                 spared.push(LINK_LOCAL);
             }
         }
-        if in_transit && !is_among_peers(fault, exception) {
+        if in_transit && !named.covers(exception) {
             // The router through which a peer reaches the exception is not known here.
             spared.extend(IpNet::new(exception.net.addr(), 0).map(|every| every.trunc()));
         }
@@ -68,16 +69,23 @@ fn unmatched_note(
 ) -> Result<Option<Note>> {
     // On a plain client, the other end of a peer's traffic is always a local address.
     let is_client = facts.here.is_empty() && !facts.translates && !is_in_transit(fault, facts);
+    let has_ipv4_peer = fault.peers.iter().any(|peer| peer.net.addr().is_ipv4());
+    let has_ipv6_peer = fault.peers.iter().any(|peer| peer.net.addr().is_ipv6());
+    let peers = PeerIndex::new(&fault.peers);
+    let selected = PeerIndex::new(selected);
+    let with = PeerIndex::of_nets(fault.with.iter().copied());
+
     let mut matched = Vec::new();
     let mut unmatched = Vec::new();
     for exception in &fault.except {
-        let is_other_end = fault.peers.iter().any(|peer| same_family(peer.net, exception.net))
-            && (fault.with.is_empty() || fault.with.iter().any(|with| overlap(*with, exception.net)))
+        let has_peer_in_family = if exception.net.addr().is_ipv4() { has_ipv4_peer } else { has_ipv6_peer };
+        let is_other_end = has_peer_in_family
+            && (fault.with.is_empty() || with.meets(exception))
             && (!is_client || own.iter().any(|address| exception.net.contains(address)));
         let can_match = is_other_end
             || fault.opened_connections.iter().any(|(_, other)| exception.names(other.ip(), other.port()))
-            || selected.iter().any(|peer| peer.meets(exception))
-            || gateway_to(snapshot, exception)?.is_some_and(|gateway| has_host(&fault.peers, gateway));
+            || selected.meets(exception)
+            || gateway_to(snapshot, exception)?.is_some_and(|gateway| peers.covers(&ResolvedPeer::implied(gateway)));
         if can_match {
             matched.push(exception);
         } else {
@@ -119,9 +127,9 @@ fn source_port_note(fault: &Fault, own: &[IpAddr]) -> Option<Note> {
 }
 
 fn neighbour_note(fault: &Fault, facts: &NetnsFacts) -> Option<Note> {
-    let is_resolvable = |peer: &ResolvedPeer| facts.spared_neighbours.iter().any(|spared| overlap(*spared, peer.net));
+    let spared = PeerIndex::of_nets(facts.spared_neighbours.iter().copied());
     let mut hosts = fault.peers.iter().filter(|peer| peer.is_named() && peer.ports.is_none());
-    (fault.kind == Kind::DeadHost && hosts.any(is_resolvable)).then(|| {
+    (fault.kind == Kind::DeadHost && hosts.any(|host| spared.meets(host))).then(|| {
         Note::gap(
             "--except needs the peer to answer ARP and NDP, so its neighbours time out instead of getting EHOSTUNREACH",
         )
@@ -130,8 +138,8 @@ fn neighbour_note(fault: &Fault, facts: &NetnsFacts) -> Option<Note> {
 
 /// The rules at the edges of a router see a masqueraded client only under the router's address.
 fn masquerade_note(fault: &Fault, facts: &NetnsFacts, selected: &[ResolvedPeer]) -> Option<Note> {
-    let is_peer = |exception: &ResolvedPeer| selected.iter().any(|peer| !peer.is_every_host() && peer.meets(exception));
-    let may_be_client = |exception: &ResolvedPeer| exception.ports.is_none() && !is_peer(exception);
+    let peers = PeerIndex::new(selected.iter().filter(|peer| !peer.is_every_host()));
+    let may_be_client = |exception: &ResolvedPeer| exception.ports.is_none() && !peers.meets(exception);
     let applies = facts.translates && fault.except.iter().any(may_be_client) && is_in_transit(fault, facts);
     applies.then(|| {
         Note::bystander(
@@ -146,14 +154,6 @@ fn is_in_transit(fault: &Fault, facts: &NetnsFacts) -> bool {
     facts.joins_devices() && (facts.routing.is_dead_router || fault.peers.iter().any(is_remote))
 }
 
-fn is_among_peers(fault: &Fault, exception: &ResolvedPeer) -> bool {
-    fault.peers.iter().any(|peer| peer.whole().net.contains(&exception.net))
-}
-
 fn gateway_to(snapshot: &Snapshot, exception: &ResolvedPeer) -> Result<Option<IpAddr>> {
     exception.net.hosts().next().map_or(Ok(None), |host| snapshot.gateway_to(host))
-}
-
-fn overlap(one: IpNet, other: IpNet) -> bool {
-    one.contains(&other) || other.contains(&one)
 }

@@ -5,7 +5,7 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::error::Usage;
 use crate::fault::partition::shares::is_routable;
-use crate::fault::{FaultRequest, Host, Note, PeerSpec, Ports, ResolvedPeer, is_single, same_family};
+use crate::fault::{FaultRequest, Host, Note, PeerIndex, PeerSpec, Ports, ResolvedPeer, is_single, same_family};
 use crate::linux::netlink::route::Neighbour;
 use crate::linux::snapshot::Snapshot;
 use crate::nft::disjoint;
@@ -94,16 +94,16 @@ fn exceptions(snapshot: &Snapshot, resolved: Vec<ResolvedPeer>) -> Result<Vec<Re
     Ok(except)
 }
 
-fn own_addresses(snapshot: &Snapshot) -> Result<Vec<IpNet>> {
-    Ok(snapshot.ips()?.into_iter().filter(|ip| !ip.is_loopback()).map(IpNet::from).collect())
+fn own_addresses(snapshot: &Snapshot) -> Result<PeerIndex> {
+    Ok(PeerIndex::of_nets(snapshot.ips()?.into_iter().filter(|ip| !ip.is_loopback()).map(IpNet::from)))
 }
 
 /// Removes the excepted hosts, so that later steps do not treat them as dead machines, gateways or processes.
 fn without_excepted(peers: &[ResolvedPeer], except: &[ResolvedPeer], with: &[IpNet]) -> Result<Vec<ResolvedPeer>> {
-    let hosts: Vec<_> = except.iter().filter(|one| one.ports.is_none()).map(|one| one.net).collect();
-    let merged = disjoint(except.iter());
+    let hosts = PeerIndex::new(except.iter().filter(|one| one.ports.is_none()));
+    let merged = PeerIndex::new(&disjoint(except.iter()));
     let mut peers: Vec<_> = peers.iter().flat_map(|peer| split(peer, &hosts)).collect();
-    peers.retain(|peer| !merged.iter().any(|exception| exception.covers(peer)));
+    peers.retain(|peer| !merged.covers(peer));
     if peers.is_empty() {
         bail!(Usage("--except covers every peer, so the fault would affect nothing".into()));
     }
@@ -114,23 +114,23 @@ fn without_excepted(peers: &[ResolvedPeer], except: &[ResolvedPeer], with: &[IpN
 }
 
 /// The parts of a peer that are outside `removed`, labelled with the peer's prefix. A /0 peer is never split.
-fn split(peer: &ResolvedPeer, removed: &[IpNet]) -> Vec<ResolvedPeer> {
+fn split(peer: &ResolvedPeer, removed: &PeerIndex) -> Vec<ResolvedPeer> {
     let parts = if peer.is_every_host() { vec![peer.net] } else { subtract(peer.net, removed) };
     let label = peer.label.clone().or_else(|| (parts != [peer.net]).then(|| peer.net.to_string()));
     parts.into_iter().map(|net| ResolvedPeer { net, ports: peer.ports, label: label.clone() }).collect()
 }
 
 /// The prefixes that make up `net` without `removed`.
-fn subtract(net: IpNet, removed: &[IpNet]) -> Vec<IpNet> {
-    if removed.iter().any(|other| other.contains(&net)) {
+fn subtract(net: IpNet, removed: &PeerIndex) -> Vec<IpNet> {
+    let hosts = ResolvedPeer::of_net(net);
+    if removed.covers(&hosts) {
         return Vec::new();
     }
-    let inside: Vec<_> = removed.iter().copied().filter(|other| net.contains(other)).collect();
-    if inside.is_empty() {
+    if !removed.meets(&hosts) {
         return vec![net];
     }
     let halves = net.subnets(net.prefix_len() + 1).into_iter().flatten();
-    halves.flat_map(|half| subtract(half, &inside)).collect()
+    halves.flat_map(|half| subtract(half, removed)).collect()
 }
 
 /// Warns where a /0 peer matches less or more than "this port on every host" suggests.

@@ -18,7 +18,7 @@ use super::fault_plan::FaultPlan;
 use super::read::active::ActiveFault;
 use super::read::survey::{complete, expired_to_delete};
 use super::read::tables::Tables;
-use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, meet};
+use crate::fault::{Fault, Lifetime, Name, PeerIndex, ResolvedPeer, in_place, meet};
 use crate::linux::netlink::nft::{Nft, is_race};
 use crate::linux::process::table_owner;
 use crate::nft::encode::Builder;
@@ -129,20 +129,17 @@ fn endpoints_overlap(first: &[IpNet], second: &[IpNet]) -> bool {
     if first.is_empty() || second.is_empty() {
         return true;
     }
-    first.iter().any(|one| second.iter().any(|other| one.contains(other) || other.contains(one)))
+    let second = PeerIndex::of_nets(second.iter().copied());
+    first.iter().any(|net| second.meets(&ResolvedPeer::of_net(*net)))
 }
 
 /// Whether one fault's exceptions cover all peers of another fault, or all of its `--with` addresses.
 fn excepts_all(except: &[ResolvedPeer], peers: &[ResolvedPeer], with: &[IpNet]) -> bool {
-    if peers.iter().all(|peer| is_excepted(except, peer)) {
+    let except = PeerIndex::new(except);
+    if peers.iter().all(|peer| except.covers(peer)) {
         return true;
     }
-    !with.is_empty()
-        && with.iter().all(|net| is_excepted(except, &ResolvedPeer { net: *net, ports: None, label: None }))
-}
-
-fn is_excepted(except: &[ResolvedPeer], peer: &ResolvedPeer) -> bool {
-    except.iter().any(|exception| exception.covers(peer))
+    !with.is_empty() && with.iter().all(|net| except.covers(&ResolvedPeer::of_net(*net)))
 }
 
 /// Injecting an identical fault again restarts it. The type of lifetime must match, so that a temporary request cannot

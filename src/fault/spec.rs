@@ -14,6 +14,7 @@ use serde_with::{DeserializeFromStr, SerializeDisplay};
 
 use super::kind::{Connections, Direction, Kind, Loss, LossScope, Proto};
 use super::macs::MacAddresses;
+use super::netns::facts::NetnsFacts;
 use super::netns::socket_owner::ControlGroup;
 use super::peer::{PeerIndex, ResolvedPeer, has_endpoint, named, named_iter};
 use super::scope::ResolvedScope;
@@ -274,6 +275,21 @@ impl Fault {
     /// Whether `end` is a port of a peer, or the peer's end of one of its [opened connections](Self::opened_connections).
     pub(crate) fn is_peers_end(&self, end: SocketAddr, other: SocketAddr) -> bool {
         has_endpoint(&self.peers, end) || self.opened_connections.contains(&(without_zone(end), without_zone(other)))
+    }
+
+    /// Every address that the failing end can have in [`is_between`](Self::is_between).
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = IpNet> {
+        let named = self.peers.iter().chain(&self.connects_to).map(|peer| peer.net);
+        named.chain(self.opened_connections.iter().map(|(own, _)| own.ip().into()))
+    }
+
+    /// Whether the rules also recognize the peers by their processes, devices or MAC addresses.
+    pub(crate) fn matches_more_than_addresses(&self, facts: &NetnsFacts) -> bool {
+        facts.processes.is_some()
+            || !facts.devices_of_peers.is_empty()
+            || !facts.routing.gateways.is_empty()
+            || !self.macs.blocked.is_empty()
+            || !self.members.is_empty()
     }
 
     pub(crate) fn add_opened_connection(&mut self, own: SocketAddr, other: SocketAddr) {

@@ -25,6 +25,7 @@ pub(crate) use evidence::escape::{FaultView, Listing, LocatedNode, Nodes, Partit
 pub(crate) use evidence::leak::{LeakProbe, describe_failed_leak_check};
 pub(crate) use evidence::listed::ListedEvidence;
 pub(crate) use evidence::scope::contacts;
+pub(crate) use evidence::shared::SharedReadings;
 pub(crate) use evidence::verdict::{Cause, EarlyEnd, FaultEvidence, Verdict, describe_contacts, describe_gap};
 pub(crate) use evidence::witness::UnreadCloses;
 pub(crate) use flap::{FlapEvent, FlapReport, Transition, apply as apply_flap, lease as flap_lease};

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::error::Missing;
 
 /// A digest of the types that cross a session. tests/unprivileged/protocol.rs computes it.
-const PROTOCOL: u32 = 0xb0d0_7719;
+const PROTOCOL: u32 = 0x387d_fee3;
 
 /// Listed in docs/look-up/session.md, for clients.
 const CAPABILITIES: [&str; 12] = [

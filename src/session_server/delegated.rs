@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::caller::{reject_node_paths, reject_paths};
 use super::channel::Channel;
 use crate::cluster::EtcdCluster;
-use crate::inject::{FlapEvent, Sockets};
+use crate::inject::{FlapEvent, SharedReadings, Sockets};
 use crate::ops::{Call, Executor, FaultCall, FaultSet, HealthWatch, ObserverCall, ObserverHandle, Prepared};
 
 /// What the caller's earlier calls have set up.
@@ -110,7 +110,7 @@ impl Delegated {
             FaultCall::StartFlapping => json!(fault.start_flapping(FlapEvent::wake_at_end)?),
             FaultCall::Evidence => json!(fault.evidence()?),
             FaultCall::HasEnded => json!(fault.has_ended()),
-            FaultCall::CheckIfDue => json!(fault.check_if_due()),
+            FaultCall::WatchIfDueSoon => json!(fault.watch_if_due_soon(&SharedReadings::default())),
             FaultCall::Heal => json!(self.faults.heal(&id)),
             FaultCall::RollBack { cause } => match self.faults.take(&id) {
                 Some(fault) => return Err(fault.roll_back(Error::msg(cause))),

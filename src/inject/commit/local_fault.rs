@@ -18,6 +18,7 @@ use crate::fault::{Fault, Lifetime, Name, Note, PeerIndex, ResolvedPeer, in_plac
 use crate::inject::companion;
 use crate::inject::evidence::escape::{FaultView, LeakChecks, Stage};
 use crate::inject::evidence::leak::LeakWatch;
+use crate::inject::evidence::shared::SharedReadings;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use crate::inject::evidence::witness::{Recording, WitnessSearch};
 use crate::inject::evidence::{read_back, scope};
@@ -170,32 +171,55 @@ impl LocalFault {
     }
 
     pub(in crate::inject) fn view(&self) -> FaultView<'_> {
-        let mut view = FaultView::of_plans(self.active_parts().map(|part| &part.plan));
-        view.leak_checks = Some(self);
-        view
+        FaultView::of_plans(self.active_parts().map(|part| &part.plan))
+    }
+
+    /// Runs the detectors of a stage that includes the leak check.
+    pub(in crate::inject) fn detect_with_leaks(&self, stage: Stage, shared: &SharedReadings) -> Vec<EarlyEnd> {
+        let mut view = self.view();
+        view.leak_checks = Some((self, shared));
+        view.detect(&[stage]).early_ends
     }
 
     /// Reads the rules back. `packets` are the counters so far.
     pub(in crate::inject) fn evidence(&self, packets: Option<Packets>) -> Result<FaultEvidence> {
-        let mut evidence = FaultEvidence { packets, ..self.traffic_evidence() };
+        let mut evidence = FaultEvidence { packets, ..self.traffic_evidence(&SharedReadings::default()) };
         for part in self.active_parts() {
             evidence.packets = evidence.packets.map(|packets| packets + part.forged_closes());
             evidence.add(part.witnesses_so_far()?);
         }
-        for part in self.active_parts().flat_map(LocalPart::with_companions) {
-            evidence.early_ends.extend(part.find_defect()?);
-            evidence.early_ends.extend(part.lapse());
-        }
+        evidence.early_ends.extend(self.find_defects()?);
         Ok(evidence)
     }
 
+    /// Like [`evidence`](Self::evidence) for a steady fault, without the counters.
+    pub(in crate::inject) fn evidence_in_pass(&self, shared: &SharedReadings) -> Result<FaultEvidence> {
+        let mut evidence = self.traffic_evidence(shared);
+        for part in self.active_parts() {
+            if part.may_have_witness(shared)? {
+                evidence.add(part.witnesses_so_far()?);
+            }
+        }
+        evidence.early_ends.extend(self.find_defects()?);
+        Ok(evidence)
+    }
+
+    fn find_defects(&self) -> Result<Vec<EarlyEnd>> {
+        let mut defects = Vec::new();
+        for part in self.active_parts().flat_map(LocalPart::with_companions) {
+            defects.extend(part.find_defect()?);
+            defects.extend(part.lapse());
+        }
+        Ok(defects)
+    }
+
     /// The dropped packets, contacts and escapes, which are known only while the rules exist.
-    fn traffic_evidence(&self) -> FaultEvidence {
+    fn traffic_evidence(&self, shared: &SharedReadings) -> FaultEvidence {
         let mut evidence = FaultEvidence { dropped: self.dropped(), ..FaultEvidence::default() };
         for part in self.active_parts() {
             evidence.add(scope::read(&part.plan));
         }
-        evidence.early_ends.extend(self.view().detect(&[Stage::Rules]).early_ends);
+        evidence.early_ends.extend(self.detect_with_leaks(Stage::Rules, shared));
         evidence.gaps.extend(self.active_parts().filter_map(|part| part.leaks.gap()));
         evidence
     }
@@ -203,7 +227,7 @@ impl LocalFault {
     /// Reads the rules back, and heals all namespaces at the same time.
     pub(in crate::inject) fn heal(&self) -> Removal {
         self.lines().for_each(RunningLine::release);
-        let mut removal = Removal { evidence: self.traffic_evidence(), errors: Vec::new() };
+        let mut removal = Removal { evidence: self.traffic_evidence(&SharedReadings::default()), errors: Vec::new() };
         let recordings: Vec<_> = self.active_parts().map(|part| part.read_recording(&part.nft)).collect();
 
         // Companions go first, so that killing playdead cannot orphan them.
@@ -295,12 +319,12 @@ fn remove_parts(parts: &[&LocalPart], removal: &mut Removal) {
 }
 
 impl LeakChecks for LocalFault {
-    fn find_leak(&self) -> Option<EarlyEnd> {
-        self.active_parts().find_map(LocalPart::find_leak)
+    fn find_leak(&self, shared: &SharedReadings) -> Option<EarlyEnd> {
+        self.active_parts().find_map(|part| part.find_leak(shared))
     }
 
-    fn find_leak_if_due(&self) -> Option<EarlyEnd> {
-        self.active_parts().filter(|part| part.leaks.is_due()).find_map(LocalPart::find_leak)
+    fn find_leak_if_due(&self, shared: &SharedReadings) -> Option<EarlyEnd> {
+        self.active_parts().filter(|part| part.leaks.is_due()).find_map(|part| part.find_leak(shared))
     }
 }
 
@@ -320,8 +344,8 @@ impl LocalPart {
         }
     }
 
-    fn find_leak(&self) -> Option<EarlyEnd> {
-        self.leaks.check(&self.plan, || self.is_certainly_active())
+    fn find_leak(&self, shared: &SharedReadings) -> Option<EarlyEnd> {
+        self.leaks.check(&self.plan, shared, || self.is_certainly_active())
     }
 
     /// This part and its companions that have rules.
@@ -383,6 +407,19 @@ impl LocalPart {
     /// The FINs and RSTs with which playdead has closed the connections of programs. No counter has them.
     pub(in crate::inject) fn forged_closes(&self) -> Packets {
         Packets { to: 0, from: self.forged_closes.load(Ordering::Relaxed) }
+    }
+
+    /// False if the fault has neither matched a packet nor begun with a client's open connection.
+    fn may_have_witness(&self, shared: &SharedReadings) -> Result<bool> {
+        if self.witnesses.has_clients() {
+            return Ok(true);
+        }
+        for part in self.with_companions() {
+            if shared.has_matched(&part.plan, &part.nft)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn witnesses_so_far(&self) -> Result<FaultEvidence> {

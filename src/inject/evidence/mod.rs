@@ -9,6 +9,7 @@ pub(super) mod leak;
 pub(super) mod listed;
 pub(super) mod read_back;
 pub(super) mod scope;
+pub(super) mod shared;
 pub(super) mod surroundings;
 pub(super) mod verdict;
 pub(super) mod witness;

@@ -17,6 +17,7 @@ pub(crate) use self::runner::{FlapEvent, FlapRunner};
 use super::commit;
 use super::commit::connections::Closed;
 use super::commit::local_fault::{LocalFault, LocalPart};
+use super::evidence::shared::SharedReadings;
 use super::evidence::surroundings::Surroundings;
 use super::fault_plan::FaultPlan;
 use super::preflight::Approved;
@@ -194,7 +195,7 @@ impl Flapping {
         }
         for (part, baseline) in self.fault.active_parts().zip(&baselines) {
             if let Some(baseline) = baseline {
-                part.leaks.check_since(baseline, &part.plan, || part.is_certainly_active());
+                part.leaks.check_since(baseline, &part.plan, &SharedReadings::default(), || part.is_certainly_active());
             }
         }
         Ok(())

@@ -8,6 +8,7 @@ use super::commit_report::Injected;
 use super::state::HealedFault;
 use crate::fault::{Name, Note};
 use crate::inject::evidence::escape::FaultView;
+use crate::inject::evidence::shared::SharedReadings;
 use crate::inject::evidence::verdict::{EarlyEnd, FaultEvidence};
 use crate::inject::flap::FlapEvent;
 
@@ -23,6 +24,11 @@ pub(crate) trait Backend: Send {
 
     /// Reads the counters, and reads the rules back.
     fn read(&self) -> Result<FaultEvidence>;
+
+    /// Like [`read`](Self::read), during a pass over all faults of the holder. It may leave out the counters.
+    fn read_in_pass(&self, _shared: &SharedReadings) -> Result<FaultEvidence> {
+        self.read()
+    }
 
     /// Reads the evidence a last time, and removes the rules wherever they can be reached.
     fn remove(&mut self) -> HealedFault;
@@ -64,7 +70,7 @@ pub(crate) trait Backend: Send {
     }
 
     /// Reports the targets that have a new namespace right now, and leaks.
-    fn watch(&self) -> Vec<EarlyEnd> {
+    fn watch(&self, _shared: &SharedReadings) -> Vec<EarlyEnd> {
         Vec::new()
     }
 

@@ -11,6 +11,7 @@ use super::state::HealedFault;
 use super::{FaultContext, FaultHandle};
 use crate::fault::{Name, Note, ResolvedPeer};
 use crate::inject::evidence::escape::{LocatedNode, Nodes};
+use crate::inject::evidence::shared::SharedReadings;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use crate::linux::thread::lock;
 
@@ -116,7 +117,7 @@ impl Backend for FakeBackend {
         self.due
     }
 
-    fn watch(&self) -> Vec<EarlyEnd> {
+    fn watch(&self, _: &SharedReadings) -> Vec<EarlyEnd> {
         self.log("watch");
         lock(&self.kernel).has_new_namespace.then(|| Cause::Restarted.with("")).into_iter().collect()
     }

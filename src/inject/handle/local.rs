@@ -17,6 +17,7 @@ use crate::inject::commit::commit;
 use crate::inject::commit::local_fault::{LocalFault, LocalPart, Removal};
 use crate::inject::commit::takeover::has_successor;
 use crate::inject::evidence::escape::{FaultView, LeakChecks, Stage, restarted_containers};
+use crate::inject::evidence::shared::SharedReadings;
 use crate::inject::evidence::verdict::{EarlyEnd, FaultEvidence};
 use crate::inject::flap::{FlapEvent, FlapReport, FlapRunner, Flapping};
 use crate::inject::preflight::Approved;
@@ -114,7 +115,7 @@ impl LocalBackend {
     /// their findings for the next reading.
     fn check_before_lease_ends(&self) {
         self.check_lease();
-        self.fault().find_leak();
+        self.fault().find_leak(&SharedReadings::default());
     }
 
     fn has_finished_flapping(&self) -> bool {
@@ -143,6 +144,13 @@ impl Backend for LocalBackend {
             Mode::Steady(fault) => fault.evidence(fault.packets()?)?,
             Mode::Flapping(runner) => runner.evidence()?,
         };
+        evidence.early_ends.extend(self.check_lease());
+        Ok(evidence)
+    }
+
+    fn read_in_pass(&self, shared: &SharedReadings) -> Result<FaultEvidence> {
+        let Mode::Steady(fault) = &self.mode else { return self.read() };
+        let mut evidence = fault.evidence_in_pass(shared)?;
         evidence.early_ends.extend(self.check_lease());
         Ok(evidence)
     }
@@ -219,12 +227,12 @@ impl Backend for LocalBackend {
     fn needs_watch(&self) -> bool {
         let mut parts = self.fault().active_parts();
         parts
-            .any(|part| part.plan.place.origin.can_restart() || part.leaks.is_started() || part.witnesses.needs_watch())
+            .any(|part| part.plan.place.origin.can_restart() || part.leaks.is_started() || part.witnesses.has_clients())
     }
 
-    fn watch(&self) -> Vec<EarlyEnd> {
+    fn watch(&self, shared: &SharedReadings) -> Vec<EarlyEnd> {
         self.fault().active_parts().for_each(|part| part.witnesses.watch());
-        self.view().detect(&[Stage::Watch]).early_ends
+        self.fault().detect_with_leaks(Stage::Watch, shared)
     }
 
     fn has_successor(&self) -> bool {

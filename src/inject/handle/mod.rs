@@ -20,6 +20,7 @@ use self::commit_report::Injected;
 use self::local::LocalBackend;
 use self::state::{Event, HealedFault, State};
 use super::evidence::escape::{Findings, Nodes, PartitionNamespace, Stage};
+use super::evidence::shared::SharedReadings;
 use super::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use super::flap::FlapEvent;
 use crate::fault::{Note, Partition};
@@ -131,13 +132,25 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
     /// Takes the evidence that would be gone by the time the fault is healed. Cheap enough to poll.
     pub(crate) fn check_if_due(&mut self) {
         self.check_planned_end();
-        if self.state.is_active() && self.next_watch.is_some_and(|due| due <= Instant::now()) {
-            self.watch();
+        if self.is_watch_due(Instant::now()) {
+            self.watch(&SharedReadings::default());
         }
     }
 
-    fn watch(&mut self) {
-        let early_ends: BTreeSet<_> = self.backend.watch().into_iter().collect();
+    pub(crate) fn is_watch_due(&self, time: Instant) -> bool {
+        self.state.is_active() && self.next_watch.is_some_and(|due| due <= time)
+    }
+
+    /// Watches the fault if that is due, or will be soon. The faults of a holder so come to be watched in the same passes.
+    pub(crate) fn watch_if_due_soon(&mut self, shared: &SharedReadings) {
+        self.check_planned_end();
+        if self.is_watch_due(Instant::now() + WATCH_INTERVAL / 2) {
+            self.watch(shared);
+        }
+    }
+
+    fn watch(&mut self, shared: &SharedReadings) {
+        let early_ends: BTreeSet<_> = self.backend.watch(shared).into_iter().collect();
         self.next_watch = early_ends.is_empty().then(|| Instant::now() + WATCH_INTERVAL);
         self.state.apply(Event::Recorded(FaultEvidence { early_ends, ..FaultEvidence::default() }));
     }
@@ -147,7 +160,7 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         if !self.state.is_active() || !self.backend.has_run_out() {
             return;
         }
-        let reading = if self.backend.is_remote() { None } else { Some(self.read()) };
+        let reading = if self.backend.is_remote() { None } else { Some(or_unverified(self.backend.read())) };
         self.record_escapes(FINAL_STAGES);
         self.state.apply(Event::RanOut { reading });
     }
@@ -161,12 +174,12 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
     }
 
     /// Records the early ends, contacts and witnesses so far, whose evidence may be gone by the time the fault is healed.
-    pub(crate) fn record_early_ends(&mut self) {
+    pub(crate) fn record_early_ends(&mut self, shared: &SharedReadings) {
         self.check_planned_end();
         if self.state.is_active() {
+            let reading = or_unverified(self.backend.read_in_pass(shared));
             // The counters are read again at the end.
-            let reading = FaultEvidence { packets: None, dropped: None, ..self.read() };
-            self.state.apply(Event::Recorded(reading));
+            self.state.apply(Event::Recorded(FaultEvidence { packets: None, dropped: None, ..reading }));
             self.record_escapes(&[Stage::Targets, Stage::Nodes]);
         }
     }
@@ -227,11 +240,6 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         self.state.removal().expect("every state that has rules accepts their removal")
     }
 
-    /// A failure to read is evidence too: the fault is not known to have lasted.
-    fn read(&self) -> FaultEvidence {
-        self.backend.read().unwrap_or_else(|error| FaultEvidence::unverified(&error))
-    }
-
     fn record_escapes(&mut self, stages: &[Stage]) {
         let early_ends = self.detect(stages).early_ends.into_iter().collect();
         self.state.apply(Event::Recorded(FaultEvidence { early_ends, ..FaultEvidence::default() }));
@@ -244,6 +252,11 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         view.members = &self.context.members;
         view.detect(stages)
     }
+}
+
+/// A failure to read is evidence too: the fault is not known to have lasted.
+fn or_unverified(reading: Result<FaultEvidence>) -> FaultEvidence {
+    reading.unwrap_or_else(|error| FaultEvidence::unverified(&error))
 }
 
 impl FaultHandle<LocalBackend> {

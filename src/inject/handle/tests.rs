@@ -1,7 +1,8 @@
 use std::time::Instant;
 
+use super::WATCH_INTERVAL;
 use super::fake::{Calls, FakeBackend};
-use crate::inject::{Cause, EarlyEnd, Verdict};
+use crate::inject::{Cause, EarlyEnd, SharedReadings, Verdict};
 
 #[test]
 fn healing_removes_the_rules_once_and_then_checks_once() {
@@ -12,7 +13,7 @@ fn healing_removes_the_rules_once_and_then_checks_once() {
 
     fault.backend().change(|kernel| kernel.has_run_out = true);
     fault.poll();
-    fault.record_early_ends();
+    fault.record_early_ends(&SharedReadings::default());
     fault.end_early(EarlyEnd::interrupted());
     fault.yield_to(&calls.backend("new").into_handle().injected());
     assert_eq!(fault.evidence().unwrap().verdict(), Verdict::Tested);
@@ -35,7 +36,7 @@ fn an_escape_counts_only_until_the_planned_end() {
 fn a_recorded_escape_counts_after_its_evidence_is_gone() {
     let mut fault = Calls::default().backend("a").into_handle();
     fault.backend().change(|kernel| kernel.has_new_node = true);
-    fault.record_early_ends();
+    fault.record_early_ends(&SharedReadings::default());
     fault.backend().change(|kernel| kernel.has_new_node = false);
     let evidence = fault.heal().evidence;
     assert!(evidence.has(Cause::Restarted));
@@ -80,5 +81,16 @@ fn at_the_planned_end_only_a_local_fault_is_read_and_that_before_the_checks() {
         fault.backend().change(|kernel| kernel.defect = Some(Cause::Damaged));
         assert_eq!(fault.heal().evidence.has(Cause::Damaged), is_remote);
         assert_eq!(calls.take(), "remove a");
+    }
+}
+
+#[test]
+fn a_pass_also_watches_the_faults_that_are_due_soon() {
+    for (due_in, expected) in [(WATCH_INTERVAL / 4, "watch a"), (WATCH_INTERVAL * 100, "")] {
+        let calls = Calls::default();
+        let mut fault = calls.backend("a").into_handle();
+        fault.next_watch = Some(Instant::now() + due_in);
+        fault.watch_if_due_soon(&SharedReadings::default());
+        assert_eq!(calls.take(), expected);
     }
 }

@@ -251,7 +251,12 @@ impl Nft {
 
     /// Returns the messages of the kernel's reply. Empty if the table or set has just been deleted.
     pub fn dump(&self, request: &[u8]) -> Result<Vec<Message>> {
-        match self.socket.request(request) {
+        self.list(request, |message| Some(message.to_vec()))
+    }
+
+    /// Like [`dump`](Self::dump), but keeps only what `parse` returns for each message.
+    pub(crate) fn list<T>(&self, request: &[u8], parse: fn(&[u8]) -> Option<T>) -> Result<Vec<T>> {
+        match self.socket.request_parsed(request, parse) {
             Ok(answer) => Ok(answer),
             Err(Errno::ENOENT) => Ok(Vec::new()),
             Err(Errno::EINTR) => bail!("cannot read the nftables ruleset: other processes keep changing it"),
@@ -263,10 +268,5 @@ impl Nft {
             }
             Err(errno) => Err(errno).context("cannot read the nftables ruleset"),
         }
-    }
-
-    /// Like [`dump`](Self::dump), but keeps only what `parse` returns for each message.
-    pub(crate) fn list<T>(&self, request: &[u8], parse: fn(&[u8]) -> Option<T>) -> Result<Vec<T>> {
-        Ok(self.dump(request)?.iter().filter_map(|message| parse(message)).collect())
     }
 }

@@ -49,6 +49,8 @@ pub struct Snapshot<'a> {
     tcp_listeners: OnceLock<Vec<Served>>,
     udp_listeners: OnceLock<Vec<Served>>,
     tcp: OnceLock<Vec<Socket>>,
+    /// Both addresses of each socket with its position in `tcp`, sorted.
+    tcp_by_address: OnceLock<Vec<(IpAddr, usize)>>,
     connected_udp: OnceLock<Vec<Socket>>,
     tracked: OnceLock<Vec<TrackedConnection>>,
     tracked_in_any_state: OnceLock<Vec<TrackedConnection>>,
@@ -57,6 +59,11 @@ pub struct Snapshot<'a> {
 impl<'a> Snapshot<'a> {
     /// Reads nothing yet.
     pub fn of(ns: &'a NetNs) -> Self {
+        Self::new(Box::new(Live::new(ns)), Arc::default())
+    }
+
+    /// Like [`of`](Self::of), for a snapshot that outlives the caller's handle.
+    pub(crate) fn owning(ns: NetNs) -> Self {
         Self::new(Box::new(Live::new(ns)), Arc::default())
     }
 
@@ -71,6 +78,7 @@ impl<'a> Snapshot<'a> {
             tcp_listeners: OnceLock::new(),
             udp_listeners: OnceLock::new(),
             tcp: OnceLock::new(),
+            tcp_by_address: OnceLock::new(),
             connected_udp: OnceLock::new(),
             tracked: OnceLock::new(),
             tracked_in_any_state: OnceLock::new(),
@@ -206,6 +214,19 @@ impl<'a> Snapshot<'a> {
         Ok(fill(&self.tcp, || self.source.tcp_sockets())?)
     }
 
+    /// The [`tcp_sockets`](Self::tcp_sockets) that have either end in one of these prefixes.
+    pub(crate) fn tcp_sockets_with(&self, hosts: impl IntoIterator<Item = IpNet>) -> Result<Vec<&Socket>> {
+        let sockets = self.tcp_sockets()?;
+        let sorted = self.tcp_by_address.get_or_init(|| sort_by_address(sockets));
+        let mut positions = BTreeSet::new();
+        for net in hosts.into_iter().collect::<BTreeSet<_>>() {
+            let first = sorted.partition_point(|(address, _)| *address < net.network());
+            let inside = sorted[first..].iter().take_while(|(address, _)| net.contains(address));
+            positions.extend(inside.map(|(_, position)| *position));
+        }
+        Ok(positions.into_iter().map(|position| &sockets[position]).collect())
+    }
+
     /// The [open](Socket::is_open) TCP sockets.
     pub fn connections(&self) -> Result<impl Iterator<Item = &Socket>> {
         Ok(self.tcp_sockets()?.iter().filter(|socket| socket.is_open()))
@@ -264,6 +285,16 @@ impl<'a> Snapshot<'a> {
     pub(crate) fn identify(&self, pids: &[ProcessId]) -> Result<Identity> {
         self.source.identify(self, pids)
     }
+}
+
+fn sort_by_address(sockets: &[Socket]) -> Vec<(IpAddr, usize)> {
+    let mut sorted = Vec::new();
+    for (position, socket) in sockets.iter().enumerate() {
+        sorted.push((socket.local.ip(), position));
+        sorted.push((socket.remote.ip(), position));
+    }
+    sorted.sort_unstable();
+    sorted
 }
 
 /// A failed read is not stored.

@@ -338,12 +338,7 @@ impl Compiler<'_> {
 
     /// The IP versions of the packets that the fault can match.
     fn matched_ips(&self) -> Vec<Ip> {
-        let facts = self.facts;
-        let matches_more_than_addresses = facts.processes.is_some()
-            || !facts.devices_of_peers.is_empty()
-            || !facts.routing.gateways.is_empty()
-            || !self.fault.macs.blocked.is_empty()
-            || !self.fault.members.is_empty();
+        let matches_more_than_addresses = self.fault.matches_more_than_addresses(self.facts);
         let is_matched = |ip: &Ip| matches_more_than_addresses || !self.matches_of(Way::To, *ip).is_empty();
         Ip::BOTH.into_iter().filter(is_matched).collect()
     }

@@ -9,7 +9,7 @@ use std::ops::Index;
 use std::time::Instant;
 
 use crate::fault::Name;
-use crate::inject::{Backend, EarlyEnd, FaultHandle, HealedFault};
+use crate::inject::{Backend, EarlyEnd, FaultHandle, HealedFault, SharedReadings};
 
 /// Dropping the set removes the faults that are [held locally](Backend::is_held_locally). One with a lease stays,
 /// because it may be the reason why its holder ends.
@@ -29,13 +29,14 @@ pub(crate) struct Replacement {
 impl<K: Ord + Clone, B: Backend + ?Sized> FaultSet<K, B> {
     /// Records the evidence that a commit may destroy. Call this just before the commit.
     pub(crate) fn inspect(&mut self, replacement: &Replacement) {
+        let shared = SharedReadings::default();
         for older in self.faults.values_mut() {
             // A local commit cannot replace a remote fault.
             if older.backend().is_remote() && !replacement.is_remote {
                 continue;
             }
             if replacement.of_overlapping || replacement.names.iter().any(|name| older.backend().has_name(name)) {
-                older.record_early_ends();
+                older.record_early_ends(&shared);
             } else {
                 // Any commit deletes the tables of expired faults.
                 older.check_planned_end();
@@ -96,7 +97,17 @@ impl<K: Ord + Clone, B: Backend + ?Sized> FaultSet<K, B> {
 
     /// Takes the evidence that would be gone by the time the faults are healed. Cheap enough to poll.
     pub(crate) fn check_if_due(&mut self) {
-        self.faults.values_mut().for_each(FaultHandle::check_if_due);
+        for fault in self.faults.values_mut() {
+            fault.check_planned_end();
+        }
+
+        let now = Instant::now();
+        if self.faults.values().any(|fault| fault.is_watch_due(now)) {
+            let shared = SharedReadings::default();
+            for fault in self.faults.values_mut() {
+                fault.watch_if_due_soon(&shared);
+            }
+        }
     }
 
     /// Call this on a wake signal. Removes the rules of the faults that another process is waiting to replace.
@@ -106,11 +117,12 @@ impl<K: Ord + Clone, B: Backend + ?Sized> FaultSet<K, B> {
 
     /// Records the early ends so far. Does not query remote nodes, which a fault may have cut off.
     pub(crate) fn record_early_ends(&mut self) {
+        let shared = SharedReadings::default();
         for fault in self.faults.values_mut() {
             if fault.backend().is_remote() {
                 fault.record_node_changes();
             } else {
-                fault.record_early_ends();
+                fault.record_early_ends(&shared);
             }
         }
     }

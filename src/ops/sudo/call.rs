@@ -63,7 +63,7 @@ pub(crate) enum FaultCall {
     StartFlapping,
     Evidence,
     HasEnded,
-    CheckIfDue,
+    WatchIfDueSoon,
     Heal,
     RollBack { cause: String },
 }

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::{Call, FaultCall, Sudo};
 use crate::fault::Note;
-use crate::inject::{Backend, EarlyEnd, FaultEvidence, FlapEvent, HealedFault, Injected};
+use crate::inject::{Backend, EarlyEnd, FaultEvidence, FlapEvent, HealedFault, Injected, SharedReadings};
 use crate::session::sudo::RootSession;
 
 pub(in crate::ops) struct SudoFault {
@@ -79,9 +79,9 @@ impl Backend for SudoFault {
     }
 
     /// The root session records what it finds. It can query the container engines only during a call.
-    fn watch(&self) -> Vec<EarlyEnd> {
+    fn watch(&self, _: &SharedReadings) -> Vec<EarlyEnd> {
         // The heal reports a session that has failed.
-        let _ = self.call::<()>(FaultCall::CheckIfDue);
+        let _ = self.call::<()>(FaultCall::WatchIfDueSoon);
         Vec::new()
     }
 

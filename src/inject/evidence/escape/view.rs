@@ -8,6 +8,7 @@ use anyhow::Result;
 
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{MatchedCgroups, ResolvedPeer, ResolvedScope};
+use crate::inject::evidence::shared::SharedReadings;
 use crate::inject::evidence::verdict::EarlyEnd;
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::heal::outlines;
@@ -21,7 +22,7 @@ const HOST_SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct FaultView<'a> {
     /// The namespaces of this host in which the fault has rules.
     pub(super) local: Vec<LocalView<'a>>,
-    pub(in crate::inject) leak_checks: Option<&'a dyn LeakChecks>,
+    pub(in crate::inject) leak_checks: Option<(&'a dyn LeakChecks, &'a SharedReadings)>,
     pub(super) remote: Vec<RemoteView<'a>>,
     /// Known only after querying all remote nodes.
     pub(super) remote_shares: Option<ShareCount>,
@@ -176,10 +177,10 @@ pub(crate) struct PartitionNamespace {
 /// A fault with the baselines of its leak check. Only the process that has committed it has them.
 pub(in crate::inject) trait LeakChecks {
     /// Checks a steady fault now. Returns the first leak that any check has found.
-    fn find_leak(&self) -> Option<EarlyEnd>;
+    fn find_leak(&self, shared: &SharedReadings) -> Option<EarlyEnd>;
 
     /// Like [`find_leak`](Self::find_leak), unless the last check is recent.
-    fn find_leak_if_due(&self) -> Option<EarlyEnd>;
+    fn find_leak_if_due(&self, shared: &SharedReadings) -> Option<EarlyEnd>;
 }
 
 /// The cluster, which this layer cannot import.

@@ -24,20 +24,28 @@ pub(super) struct SentFrames {
 }
 
 impl Counts {
-    /// Reads the sockets, and the frames that these devices have sent.
-    pub(super) fn read(snapshot: &Snapshot, devices: &[u32]) -> Result<Self> {
-        let sockets = snapshot.writable_tcp()?.map(|socket| (socket.ends(), *socket)).collect();
-        let ends = snapshot.tcp_sockets()?.iter().map(Socket::ends).collect();
+    /// The counts of these sockets, without any device.
+    pub(super) fn of<'a>(sockets: impl IntoIterator<Item = &'a Socket>) -> Self {
+        let mut counts = Self::default();
+        for socket in sockets {
+            counts.ends.insert(socket.ends());
+            if socket.is_writable() {
+                counts.sockets.insert(socket.ends(), *socket);
+            }
+        }
+        counts
+    }
 
-        let mut frames = BTreeMap::new();
+    /// Adds the frames that these devices have sent.
+    pub(super) fn with_frames(mut self, snapshot: &Snapshot, devices: &[u32]) -> Result<Self> {
         for index in devices {
             let device = snapshot.interfaces()?.iter().find(|device| device.index == *index);
             if let Some(device) = device
                 && let Some(count) = device.sent_frames
             {
-                frames.insert(*index, SentFrames { device: device.name.clone(), count });
+                self.frames.insert(*index, SentFrames { device: device.name.clone(), count });
             }
         }
-        Ok(Self { sockets, ends, frames })
+        Ok(self)
     }
 }

@@ -8,6 +8,7 @@ use super::stopped::End;
 use super::{Baseline, CheckedFault};
 use crate::fault::{Fault, NetnsFacts};
 use crate::id::ProcessId;
+use crate::inject::evidence::shared::SharedReadings;
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::netns::processes;
 use crate::inject::plan::facts_of_listed;
@@ -59,7 +60,7 @@ impl<'a> LeakProbe<'a> {
             std::thread::sleep((baseline.taken + MIN_DURATION).saturating_duration_since(Instant::now()));
         }
 
-        let Some(text) = self.checked().describe_leaks(baseline)? else { return Ok(None) };
+        let Some(text) = self.checked().describe_leaks(baseline, &SharedReadings::default())? else { return Ok(None) };
         let has_lasted = read(&self.namespace.nft)?.iter().any(|listed| listed.is(&self.fault) && listed.is_active());
         Ok(has_lasted.then_some(text))
     }

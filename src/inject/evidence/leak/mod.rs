@@ -26,10 +26,11 @@ use self::bypass::BypassWatch;
 use self::compare::{Leak, find_leaks};
 use self::counts::Counts;
 pub(crate) use self::listed::LeakProbe;
-use self::stopped::{StoppedTraffic, has_promise, silent_devices};
+use self::stopped::{StoppedTraffic, checked_sockets, has_promise, silent_devices};
 pub(in crate::inject) use self::watch::LeakWatch;
 use crate::fault::{Fault, NetnsFacts, ResolvedPeer};
 use crate::id::{Inode, NetnsId, ProcessId};
+use crate::inject::evidence::shared::{SharedReadings, SocketReading};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::plan::linked::linked_peers;
@@ -84,8 +85,8 @@ impl<'a> CheckedFault<'a> {
         let mut linked = Vec::new();
         for peer in surroundings.linked_peers()? {
             // The peer's namespace may be disappearing.
-            if let Ok(counts) = Counts::read(peer, &[]) {
-                linked.push((peer.ns()?.id()?, counts));
+            if let Ok(sockets) = peer.tcp_sockets() {
+                linked.push((peer.ns()?.id()?, Counts::of(sockets)));
             }
         }
 
@@ -97,8 +98,8 @@ impl<'a> CheckedFault<'a> {
     }
 
     /// Describes the leaks since the baseline in one line. `None` if there are none.
-    fn describe_leaks(self, baseline: &Baseline) -> Result<Option<String>> {
-        if let Some(text) = self.describe_grown_counts(baseline)? {
+    fn describe_leaks(self, baseline: &Baseline, shared: &SharedReadings) -> Result<Option<String>> {
+        if let Some(text) = self.describe_grown_counts(baseline, shared)? {
             return Ok(Some(text));
         }
         match &baseline.bypass {
@@ -108,17 +109,18 @@ impl<'a> CheckedFault<'a> {
         }
     }
 
-    fn describe_grown_counts(self, baseline: &Baseline) -> Result<Option<String>> {
-        let snapshot = Snapshot::of(self.ns);
-        let leaks = snapshot.batch(|| self.leaks_since(baseline, &snapshot))?;
+    fn describe_grown_counts(self, baseline: &Baseline, shared: &SharedReadings) -> Result<Option<String>> {
+        let reading = shared.sockets(self.ns)?;
+        let leaks = self.leaks_since(baseline, &reading)?;
 
         let Some(worst) = leaks.iter().max_by_key(|leak| leak.bytes()) else { return Ok(None) };
-        let text = worst.describe(&|inode| describe_holder(&snapshot, inode));
+        let text = worst.describe(&|inode| describe_holder(&reading.snapshot, inode));
         Ok(Some(if leaks.len() > 1 { format!("{text} (and {} more)", leaks.len() - 1) } else { text }))
     }
 
-    fn leaks_since(self, baseline: &Baseline, snapshot: &Snapshot) -> Result<Vec<Leak>> {
-        let elapsed = baseline.taken.elapsed();
+    fn leaks_since(self, baseline: &Baseline, reading: &SocketReading) -> Result<Vec<Leak>> {
+        let snapshot = &reading.snapshot;
+        let elapsed = reading.began.saturating_duration_since(baseline.taken);
         let own = self.own_counts(snapshot)?;
         let mut leaks = find_leaks(&self.stopped_traffic(snapshot)?, &baseline.own, &own, elapsed);
         if baseline.linked.is_empty() {
@@ -130,16 +132,17 @@ impl<'a> CheckedFault<'a> {
             // The peer's namespace may be new or disappearing.
             if let Some((_, before)) = baseline.linked.iter().find(|(known, _)| *known == id)
                 && let Ok(stopped) = StoppedTraffic::behind(snapshot, &peer, self.fault)
-                && let Ok(after) = Counts::read(&peer, &[])
+                && let Ok(sockets) = peer.tcp_sockets()
             {
-                leaks.extend(find_leaks(&stopped, before, &after, elapsed));
+                leaks.extend(find_leaks(&stopped, before, &Counts::of(sockets), elapsed));
             }
         }
         Ok(leaks)
     }
 
     fn own_counts(self, snapshot: &Snapshot) -> Result<Counts> {
-        Counts::read(snapshot, &silent_devices(snapshot, self.fault, self.facts)?)
+        let sockets = checked_sockets(snapshot, self.fault, self.facts, self.peer_pids)?;
+        Counts::of(sockets).with_frames(snapshot, &silent_devices(snapshot, self.fault, self.facts)?)
     }
 
     fn stopped_traffic(self, snapshot: &Snapshot) -> Result<StoppedTraffic<'a>> {

@@ -6,10 +6,11 @@ use std::net::{IpAddr, SocketAddr};
 
 use anyhow::Result;
 
-use crate::fault::{Connections, Fault, Kind, NetnsFacts, Proto, ResolvedPeer};
+use crate::fault::{Connections, DeadDevices, Fault, Kind, NetnsFacts, Proto, ResolvedPeer};
 use crate::id::{Inode, ProcessId};
 use crate::inject::netns::processes;
 use crate::linux::netlink::route::Address;
+use crate::linux::netlink::sockets::Socket;
 use crate::linux::snapshot::Snapshot;
 
 /// One end of a TCP connection.
@@ -60,6 +61,21 @@ fn stops_data_from_peers(fault: &Fault) -> bool {
 /// The kernel of a hung process acknowledges data, and so does the FIN of a dead one.
 fn stops_data_to_peers(fault: &Fault) -> bool {
     matches!(fault.kind, Kind::DeadHost | Kind::Unreachable(_)) && fault.direction.to()
+}
+
+/// The target's sockets that [`StoppedTraffic::here`] can include, now or later. A holder keeps their counts for each of
+/// its faults.
+pub(super) fn checked_sockets<'s>(
+    snapshot: &'s Snapshot,
+    fault: &Fault,
+    facts: &NetnsFacts,
+    peer_pids: &[ProcessId],
+) -> Result<Vec<&'s Socket>> {
+    // A process can open sockets at any address, and a device can get new addresses.
+    if !peer_pids.is_empty() || !fault.members.is_empty() || facts.dead_devices != DeadDevices::default() {
+        return Ok(snapshot.tcp_sockets()?.iter().collect());
+    }
+    snapshot.tcp_sockets_with(fault.hosts())
 }
 
 /// The devices of the target that must not send any frame.

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use super::compare::{Leak, find_leaks};
 use super::counts::{Counts, SentFrames};
-use super::stopped::{StoppedTraffic, has_promise};
+use super::stopped::{StoppedTraffic, checked_sockets, has_promise};
 use crate::fault::{
     Code, Connections, DeadDevices, Direction, Fault, Kind, Lifetime, NetnsFacts, OpenConnections, PartitionExtent,
     ResolvedPeer, ResolvedScope,
@@ -55,6 +55,18 @@ fn has_leak(host: &Description, fault: &Fault, connection: &str, before: Progres
     let pids: &[ProcessId] = if fault.kind.needs_port() && !facts.here.is_empty() { &[SERVER] } else { &[] };
     let stopped = StoppedTraffic::here(&host.snapshot(), fault, &facts, pids).unwrap();
     let leaks = find_leaks(&stopped, &counts(host, connection, before), &counts(host, connection, after), ELAPSED);
+
+    // The holder keeps the counts of only these sockets.
+    let snapshot = host.snapshot();
+    let checked = Counts::of(checked_sockets(&snapshot, fault, &facts, pids).unwrap()).ends;
+    let [before, after] = [before, after].map(|progress| {
+        let mut counts = counts(host, connection, progress);
+        counts.sockets.retain(|ends, _| checked.contains(ends));
+        counts.ends.retain(|ends| checked.contains(ends));
+        counts
+    });
+    assert_eq!(find_leaks(&stopped, &before, &after, ELAPSED), leaks);
+
     has_promise(fault, &facts) && !leaks.is_empty()
 }
 

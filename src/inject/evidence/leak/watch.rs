@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::{Baseline, CheckedFault, describe_failed_leak_check};
+use crate::inject::evidence::shared::SharedReadings;
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd};
 use crate::inject::fault_plan::FaultPlan;
@@ -56,10 +57,15 @@ impl LeakWatch {
     }
 
     /// Checks a steady fault now. Returns the first leak that any check has found.
-    pub(in crate::inject) fn check(&self, plan: &FaultPlan, is_active: impl FnOnce() -> bool) -> Option<EarlyEnd> {
+    pub(in crate::inject) fn check(
+        &self,
+        plan: &FaultPlan,
+        shared: &SharedReadings,
+        is_active: impl FnOnce() -> bool,
+    ) -> Option<EarlyEnd> {
         if let Some(baseline) = self.steady.get() {
             *lock(&self.last_check) = baseline.taken.elapsed();
-            self.check_since(baseline, plan, is_active);
+            self.check_since(baseline, plan, shared, is_active);
         }
         self.found.get().cloned()
     }
@@ -69,13 +75,14 @@ impl LeakWatch {
         &self,
         baseline: &Baseline,
         plan: &FaultPlan,
+        shared: &SharedReadings,
         is_active: impl FnOnce() -> bool,
     ) {
         if self.found.get().is_some() {
             return;
         }
         // Traffic after the end of the rules is no leak. That end is final, so it can be ruled out afterwards.
-        if let Some(text) = self.or_gap(CheckedFault::of_plan(plan).describe_leaks(baseline))
+        if let Some(text) = self.or_gap(CheckedFault::of_plan(plan).describe_leaks(baseline, shared))
             && is_active()
         {
             self.found.get_or_init(|| Cause::Leaked.with(text));

@@ -96,8 +96,8 @@ impl WitnessSearch {
         Some(Witnesses { hit_by: found.hit_by.clone(), ..Witnesses::default() })
     }
 
-    /// Whether [`watch`](Self::watch) can find anything.
-    pub(in crate::inject) fn needs_watch(&self) -> bool {
+    /// Whether clients had open connections at the start. Otherwise [`watch`](Self::watch) finds nothing.
+    pub(in crate::inject) fn has_clients(&self) -> bool {
         matches!(&*lock(&self.started), Some(Ok(search)) if !search.start.clients.is_empty())
     }
 

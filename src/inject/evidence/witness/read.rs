@@ -95,6 +95,12 @@ pub(super) fn start(
             start.receivers = receivers(target, |_| true)?;
         }
     }
+
+    // A holder keeps these sockets for each of its faults. Only an idle socket's counts tell its keepalives from ACKs
+    // for new data.
+    if !fault.matches_more_than_addresses(&plan.facts) && !Recorded::BareAck.is_in(&plan.rules) {
+        start.sockets.forget_idle_bystanders(fault);
+    }
     Ok(ActiveSearch { start, clients, servers })
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::flow::Flow;
 use super::nat::NatedFlows;
-use crate::fault::{Connections, Fault, Proto};
+use crate::fault::{Connections, Fault, PeerIndex, Proto, ResolvedPeer};
 use crate::id::Inode;
 use crate::linux::netlink::conntrack::TrackedConnection;
 use crate::linux::netlink::sockets::{Ends, MIN_ACK_DELAY, Socket, TcpState};
@@ -43,6 +43,15 @@ impl Phase {
     }
 }
 
+/// Whether the socket sends data only if its program acts.
+fn is_live(socket: &Socket) -> bool {
+    Phase::of(socket) == Phase::Open && socket.is_held() && !socket.is_retransmitting
+}
+
+fn has_end_among(flow: Flow, hosts: &PeerIndex) -> bool {
+    [flow.source, flow.destination].iter().any(|end| hosts.covers(&ResolvedPeer::of_net(end.ip().into())))
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct SocketTable {
     /// By the flow that each socket sends.
@@ -51,6 +60,8 @@ pub(crate) struct SocketTable {
     pub(crate) nated: NatedFlows,
     /// The clients' flows that the target NATs to the peers. The target may have neither end's socket.
     nated_clients: HashSet<Flow>,
+    /// The [`restless_hosts`](Self::restless_hosts) before any socket was forgotten.
+    earlier_restless_hosts: HashSet<IpAddr>,
 }
 
 impl SocketTable {
@@ -90,6 +101,24 @@ impl SocketTable {
             }
         }
         ended
+    }
+
+    /// Forgets the connections that are idle at both ends, not NATed, and have no address of the fault.
+    pub(crate) fn forget_idle_bystanders(&mut self, fault: &Fault) {
+        if self.by_flow.is_empty() {
+            return;
+        }
+        self.earlier_restless_hosts = self.restless_hosts();
+
+        let hosts = PeerIndex::of_nets(fault.hosts());
+        let mut kept: HashSet<_> = self.nated.flows().collect();
+        for (flow, socket) in &self.by_flow {
+            if !is_live(socket) || socket.unsent > 0 || has_end_among(*flow, &hosts) {
+                kept.extend([*flow, flow.reversed()]);
+            }
+        }
+        self.by_flow.retain(|flow, _| kept.contains(flow));
+        self.by_flow.shrink_to_fit();
     }
 
     /// Whether any of the fault's connections is NATed.
@@ -178,8 +207,6 @@ impl SocketTable {
 
     /// The flows of the sockets that may send without any action of a program.
     pub(crate) fn stale_senders(&self) -> HashSet<Flow> {
-        let is_live =
-            |socket: &Socket| Phase::of(socket) == Phase::Open && socket.is_held() && !socket.is_retransmitting;
         self.by_flow.iter().filter(|(_, socket)| !is_live(socket)).map(|(flow, _)| *flow).collect()
     }
 
@@ -224,7 +251,7 @@ impl SocketTable {
 
     /// The hosts whose kernels may send on an old connection by themselves, for all that is known.
     pub(super) fn restless_hosts(&self) -> HashSet<IpAddr> {
-        let mut hosts = HashSet::new();
+        let mut hosts = self.earlier_restless_hosts.clone();
         for (flow, socket) in &self.by_flow {
             // A program waits for the reply to a SYN.
             let has_own_timer = socket.timer.is_some() && socket.state != TcpState::SynSent;

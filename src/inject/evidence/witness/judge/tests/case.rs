@@ -237,6 +237,7 @@ impl Case {
         if fault.hit_check == HitCheck::Required {
             start.processes.extend(find_processes(start.clients.values().copied()));
         }
+        start.sockets.forget_idle_bystanders(fault);
         let destroyed = self.destroyed.iter().map(|socket| (socket.cookie, *socket)).collect();
         AtEnd {
             sockets: SocketTable::of(&self.after),

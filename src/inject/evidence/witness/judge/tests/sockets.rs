@@ -47,6 +47,27 @@ fn a_client_is_a_program_with_an_open_connection_to_the_peer() {
 }
 
 #[test]
+fn only_idle_connections_without_a_peer_are_forgotten() {
+    let other_end = socket(Holder::Server, "10.0.0.3:80>10.0.0.1:40000");
+    for (name, sockets, is_kept) in [
+        ("a bystander", vec![unrelated()], false),
+        ("a bystander with both ends", vec![unrelated(), other_end], false),
+        ("a client", vec![client()], true),
+        ("the peer's own end", vec![server()], true),
+        ("another port of the peer", vec![socket(Holder::Client, "10.0.0.1:40000>10.0.0.2:81")], true),
+        ("closed", vec![orphan(FinWait1, unrelated())], true),
+        ("closed at the other end", vec![unrelated(), orphan(FinWait1, other_end)], true),
+        ("waiting for an ACK", vec![Socket { unsent: 1, ..unrelated() }], true),
+    ] {
+        let mut table = SocketTable::of(&sockets);
+        let restless = table.restless_hosts();
+        table.forget_idle_bystanders(&dead_server());
+        assert_eq!(table.get(Flow::sent_by(&sockets[0])).is_some(), is_kept, "{name}");
+        assert_eq!(table.restless_hosts(), restless, "{name}");
+    }
+}
+
+#[test]
 fn a_stale_sender_is_closed_or_retransmits() {
     assert_eq!(SocketTable::of(&[client()]).stale_senders(), [].into());
     let others = [Socket { is_retransmitting: true, ..client() }, orphan(FinWait1, server())];

@@ -1,5 +1,6 @@
 //! The definition of a fault: a plain value that can be printed, compared and tested without a kernel.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::net::SocketAddr;
@@ -16,7 +17,7 @@ use super::kind::{Connections, Direction, Kind, Loss, LossScope, Proto};
 use super::macs::MacAddresses;
 use super::netns::facts::NetnsFacts;
 use super::netns::socket_owner::ControlGroup;
-use super::peer::{PeerIndex, ResolvedPeer, has_endpoint, named, named_iter};
+use super::peer::{Endpoints, PeerIndex, ResolvedPeer, has_endpoint, named, named_iter};
 use super::scope::ResolvedScope;
 use crate::id::ProcessId;
 
@@ -265,16 +266,31 @@ impl Fault {
 
     /// Whether the fault affects traffic between `peer`, as the failing end, and `other`.
     pub fn is_between(&self, peer: SocketAddr, other: SocketAddr) -> bool {
+        self.is_between_in(&self.peers, &self.connects_to, peer, other)
+    }
+
+    /// `peers` and `connects_to` stand for the fields of these names.
+    fn is_between_in<E: Endpoints>(&self, peers: &E, connects_to: &E, peer: SocketAddr, other: SocketAddr) -> bool {
         let dialed = if self.is_share() { peer.port() } else { other.port() };
-        let is_peer = self.is_peers_end(peer, other)
+        let is_peer = peers.has(peer)
+            || self.has_opened(peer, other)
             // If both ends have the same address, the rules cannot tell which one opened the connection.
-            || (peer.ip() != other.ip() && self.connects_to.iter().any(|target| target.names(peer.ip(), dialed)));
+            || (peer.ip() != other.ip() && connects_to.has(SocketAddr::new(peer.ip(), dialed)));
         is_peer && !self.excepts(peer) && self.includes(other)
+    }
+
+    /// For testing many connections.
+    pub(crate) fn indexed(&self) -> IndexedFault<'_> {
+        IndexedFault { fault: self, peers: OnceCell::new(), connects_to: OnceCell::new() }
     }
 
     /// Whether `end` is a port of a peer, or the peer's end of one of its [opened connections](Self::opened_connections).
     pub(crate) fn is_peers_end(&self, end: SocketAddr, other: SocketAddr) -> bool {
-        has_endpoint(&self.peers, end) || self.opened_connections.contains(&(without_zone(end), without_zone(other)))
+        has_endpoint(&self.peers, end) || self.has_opened(end, other)
+    }
+
+    fn has_opened(&self, own: SocketAddr, other: SocketAddr) -> bool {
+        self.opened_connections.contains(&(without_zone(own), without_zone(other)))
     }
 
     /// Every address that the failing end can have in [`is_between`](Self::is_between).
@@ -350,6 +366,27 @@ impl Fault {
         }
         let peers = PeerIndex::new(&self.peers);
         self.connects_to.iter().filter(|port| port.is_named() && !peers.covers(port)).collect()
+    }
+}
+
+/// A fault whose peers are sorted when the first connection is tested.
+pub(crate) struct IndexedFault<'a> {
+    fault: &'a Fault,
+    peers: OnceCell<PeerIndex>,
+    connects_to: OnceCell<PeerIndex>,
+}
+
+impl IndexedFault<'_> {
+    /// See [`Fault::is_between`].
+    pub(crate) fn is_between(&self, peer: SocketAddr, other: SocketAddr) -> bool {
+        let peers = self.peers.get_or_init(|| PeerIndex::new(&self.fault.peers));
+        let connects_to = self.connects_to.get_or_init(|| PeerIndex::new(&self.fault.connects_to));
+        self.fault.is_between_in(peers, connects_to, peer, other)
+    }
+
+    /// See [`Fault::is_about`].
+    pub(crate) fn is_about(&self, one: SocketAddr, other: SocketAddr) -> bool {
+        self.fault.proto != Proto::Udp && (self.is_between(one, other) || self.is_between(other, one))
     }
 }
 

@@ -1,10 +1,33 @@
 //! Searches a long list of peers, so that two lists need no comparison of every pair.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use ipnet::IpNet;
 
-use super::ResolvedPeer;
+use super::{Ports, ResolvedPeer, has_endpoint};
+
+/// A list of peers, with or without an index.
+pub(in crate::fault) trait Endpoints {
+    /// Whether a peer includes this address and port.
+    fn has(&self, endpoint: SocketAddr) -> bool;
+}
+
+impl Endpoints for Vec<ResolvedPeer> {
+    fn has(&self, endpoint: SocketAddr) -> bool {
+        has_endpoint(self, endpoint)
+    }
+}
+
+impl Endpoints for PeerIndex {
+    fn has(&self, endpoint: SocketAddr) -> bool {
+        self.covers(&ResolvedPeer {
+            net: endpoint.ip().into(),
+            ports: Some(Ports::single(endpoint.port())),
+            label: None,
+        })
+    }
+}
 
 /// The addresses and ports of a list of peers.
 pub(crate) struct PeerIndex {

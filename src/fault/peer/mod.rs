@@ -22,6 +22,7 @@ use serde_with::{DeserializeFromStr, SerializeDisplay};
 use crate::fault::text::list::joined;
 use crate::id::ProcessId;
 
+pub(super) use index::Endpoints;
 pub(crate) use index::PeerIndex;
 pub(crate) use json::deserialize_peers;
 pub(crate) use parse::parse_endpoint;
@@ -420,6 +421,10 @@ mod tests {
             for one in wanted.iter().chain(&peers) {
                 prop_assert_eq!(index.covers(one), peers.iter().any(|peer| peer.covers(one)));
                 prop_assert_eq!(index.meets(one), peers.iter().any(|peer| peer.meets(one)));
+                for port in 0..6 {
+                    let endpoint = SocketAddr::new(one.net.broadcast(), port);
+                    prop_assert_eq!(index.has(endpoint), has_endpoint(&peers, endpoint));
+                }
             }
         }
     }

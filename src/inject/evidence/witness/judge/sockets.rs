@@ -123,14 +123,16 @@ impl SocketTable {
 
     /// Whether any of the fault's connections is NATed.
     pub(crate) fn has_nated(&self, fault: &Fault) -> bool {
-        self.nated.flows().any(|flow| fault.is_about(flow.source, flow.destination))
+        let indexed = fault.indexed();
+        self.nated.flows().any(|flow| indexed.is_about(flow.source, flow.destination))
     }
 
     /// Adds the clients among the target's `established` connections, so that their sockets are searched for.
     pub(crate) fn add_nated_clients(&mut self, fault: &Fault, established: &[TrackedConnection]) {
+        let indexed = fault.indexed();
         for &TrackedConnection { from, to, server, client } in established {
             let is_nated = (from, to) != (client, server);
-            let is_to_peer = fault.is_between(to, from) || fault.is_between(server, from);
+            let is_to_peer = indexed.is_between(to, from) || indexed.is_between(server, from);
             let may_be_server = from.ip() == server.ip();
             if is_nated && is_to_peer && !may_be_server && !fault.is_own_check(from) {
                 self.nated_clients.insert(Flow { source: from, destination: to });
@@ -160,12 +162,14 @@ impl SocketTable {
     /// The unseen ends of the connections that the peers' sockets have, by their hosts. In a partition, either end may be
     /// the client.
     pub(crate) fn missing_clients(&self, fault: &Fault) -> BTreeMap<IpAddr, Vec<Ends>> {
+        let indexed = fault.indexed();
         let mut missing = BTreeMap::<_, Vec<_>>::new();
         let mut closing = BTreeMap::<_, Vec<_>>::new();
         for (flow, socket) in &self.by_flow {
             let Flow { source: peer, destination: client } = *flow;
             let is_in_use = Phase::of(socket) != Phase::Closed && !fault.is_own_check(client);
-            let is_affected = fault.is_between(peer, client) || (fault.is_share() && fault.is_between(client, peer));
+            let is_affected =
+                indexed.is_between(peer, client) || (fault.is_share() && indexed.is_between(client, peer));
             let is_nated = self.nated_clients.contains(&self.nated.at_sender(flow.reversed()));
             if is_in_use && is_affected && !is_nated && self.get(flow.reversed()).is_none() {
                 let list = if Phase::of(socket) == Phase::ReceivedFin { &mut closing } else { &mut missing };
@@ -188,10 +192,12 @@ impl SocketTable {
         if fault.proto == Proto::Udp || fault.connections == Connections::New {
             return BTreeMap::new();
         }
+        let indexed = fault.indexed();
         let mut clients = BTreeMap::new();
         for (flow, socket) in self.open_and_held() {
             let backend = self.nated.at_receiver(*flow).destination;
-            let is_to_peer = fault.is_between(flow.destination, flow.source) || fault.is_between(backend, flow.source);
+            let is_to_peer =
+                indexed.is_between(flow.destination, flow.source) || indexed.is_between(backend, flow.source);
             if is_to_peer && !fault.is_own_check(flow.source) {
                 clients.insert(*flow, socket.inode);
             }
@@ -227,8 +233,9 @@ impl SocketTable {
 
     /// Whether a peer is in the middle of sending a transfer.
     pub(crate) fn has_bulk_sender(&self, fault: &Fault) -> bool {
+        let indexed = fault.indexed();
         let mut senders = self.by_flow.values().filter(|socket| u64::from(socket.unsent) >= MIN_TRANSFER_BYTES);
-        senders.any(|socket| fault.is_between(socket.local, socket.remote))
+        senders.any(|socket| indexed.is_between(socket.local, socket.remote))
     }
 
     /// The number of written bytes of each socket that waits for an ACK.
@@ -270,9 +277,10 @@ impl SocketTable {
     pub(crate) fn time_until_acknowledged(&self, fault: &Fault) -> Duration {
         // The sockets of a NATed connection may not be visible.
         let mut longest = if self.has_nated(fault) { MIN_ACK_WAIT } else { Duration::ZERO };
+        let indexed = fault.indexed();
         for &flow in self.by_flow.keys() {
             let is_own = fault.is_own_check(flow.source) || fault.is_own_check(flow.destination);
-            if is_own || !fault.is_about(flow.source, flow.destination) {
+            if is_own || !indexed.is_about(flow.source, flow.destination) {
                 continue;
             }
             if self.in_use(flow).is_some_and(|sender| sender.unsent > 0) {

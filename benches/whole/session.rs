@@ -1,4 +1,4 @@
-//! Faults in one `playdead session`: many at once, and one after another beside nft with plain drop rules.
+//! Faults in one `playdead session`: one after another beside nft with plain drop rules.
 //!
 //! nft records no evidence. playdead's rules record hits, and a cycle lists the TCP sockets three times, or twice with
 //! `require-hits: false`. Each listing walks a kernel hash table that all namespaces share, so its cost depends on the
@@ -9,9 +9,6 @@
 //! server's processes and moves them to their own cgroup and back. The kernel can make a move wait for an RCU grace
 //! period. On a two-core VM, a program that only writes to `cgroup.procs` needs about 16 ms in total for a move and its
 //! return, if they are at least 20 ms apart.
-//!
-//! The CPU time row injects all faults and then heals them one by one. The cost grows faster than the number of faults,
-//! because the kernel searches its tables sequentially and the session periodically checks each active fault for leaks.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
@@ -22,6 +19,8 @@ use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use playdead::linux::netns::NetNs;
 use playdead::linux::process::cgroup::scope;
+use procfs_core::FromRead;
+use procfs_core::process::Status;
 use serde_json::{Value, json};
 
 use crate::Extent;
@@ -38,9 +37,7 @@ const CYCLES: u32 = 30;
 pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let places = &Places::pair("session")?;
     let client = &places.open(0)?;
-    let mut turns = [250, 25].map(|count| -> Turn { Box::new(move || Ok(vec![cpu_ms_for_faults(places, count)?])) });
-    let contest = Contest::hold(extent.rounds(15), &mut turns)?;
-    let mut rows = vec![Row::of(&contest, "session, CPU time for 250 faults", 0, 0, ("25 faults", 1)).goal(12.0)];
+    let mut rows = Vec::new();
     for kind in ["dead-host", "slow:delay=10ms"] {
         let inject = json!({ "do": "inject", "kind": kind, "peers": ["10.99.0.2"], "name": "cycle" });
         let mut optional = inject.clone();
@@ -96,17 +93,6 @@ fn check_move(ns: &NetNs, inject: &Value, server: &Child) -> Result<()> {
     Ok(())
 }
 
-/// The user and system time of a session that injects `count` faults, and then heals them one by one.
-fn cpu_ms_for_faults(places: &Places, count: u8) -> Result<f64> {
-    let (before, mut session) = (cpu_ms_of_children()?, Session::start(&places.open(0)?)?);
-    for number in 1..=count {
-        session.inject("dead-host", &format!("10.100.0.{number}"), &format!("fault{number}"))?;
-    }
-    (1..=count).try_for_each(|number| session.heal(&format!("fault{number}")))?;
-    session.end()?;
-    Ok(cpu_ms_of_children()? - before)
-}
-
 /// The mean, so that a wait counts even if it occurs only in some cycles.
 fn ms_per_cycle(ns: &NetNs, inject: &Value) -> Result<f64> {
     let mut session = Session::start(ns)?;
@@ -140,7 +126,7 @@ impl Session {
         Ok(Self { child, replies })
     }
 
-    fn inject(&mut self, kind: &str, peer: &str, name: &str) -> Result<()> {
+    pub(crate) fn inject(&mut self, kind: &str, peer: &str, name: &str) -> Result<()> {
         self.request(&json!({ "do": "inject", "kind": kind, "peers": [peer], "name": name })).map(drop)
     }
 
@@ -155,6 +141,13 @@ impl Session {
         let mut line = String::new();
         self.replies.read_line(&mut line)?;
         serde_json::from_str::<Value>(&line)?.get("ok").cloned().with_context(|| format!("{request} failed: {line}"))
+    }
+
+    /// The most memory that it has had so far.
+    pub(crate) fn peak_mib(&self) -> Result<f64> {
+        let status = Status::from_file(format!("/proc/{}/status", self.child.id()))?;
+        let kib = status.vmhwm.context("the session has exited")?;
+        Ok(f64::from(u32::try_from(kib)?) / 1024.0)
     }
 
     /// `wait` closes the session's input.

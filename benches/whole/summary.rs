@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use crate::report::{Row, number};
 
 /// The task and baseline in the table, followed by their names in the full results.
-const ROWS: [[&str; 4]; 26] = [
+const ROWS: [[&str; 4]; 32] = [
     ["`dead-process`, 1 connection", "`kill -9`", "dead-process, until the last EOF of 1", "kill -9"],
     ["`dead-process`, 100 connections", "`kill -9`", "dead-process, until the last EOF of 100", "kill -9"],
     ["`dead-process`, 2,000 connections", "`kill -9`", "dead-process, until the last EOF of 2000", "kill -9"],
@@ -24,7 +24,23 @@ const ROWS: [[&str; 4]; 26] = [
         NFT,
     ],
     ["Session inject/heal, `slow`", "nft", "session, inject and heal slow:delay=10ms", NFT],
-    ["Session CPU time, 250 faults", "25 faults", "session, CPU time for 250 faults", "25 faults"],
+    ["Session CPU time, 250 faults", "25 faults", "250 faults in a session, CPU time", "25 of them"],
+    [
+        "The same, beside 1,000 sockets",
+        "25 faults",
+        "250 faults in a session beside 1000 sockets, CPU time",
+        "25 of them",
+    ],
+    [
+        "Peak memory of that session",
+        "25 faults",
+        "250 faults in a session beside 1000 sockets, peak memory",
+        "25 of them",
+    ],
+    ["Scenario CPU time, 150 active faults", "15 faults", "150 active faults in a scenario, CPU time", "15 of them"],
+    ["`dead-process` CPU time, 30,000 peers", "3,000 peers", "30000 peers of dead-process, CPU time", "3000 of them"],
+    ["`hung-process` CPU time, 30,000 peers", "3,000 peers", "30000 peers of hung-process, CPU time", "3000 of them"],
+    ["`--except` CPU time, 5,000 addresses", "500 addresses", "5000 addresses in --except, CPU time", "500 of them"],
     ["Leak check, 100 sockets, on the client", "", "leak check, 100 sockets, on the client, added CPU time", ""],
     ["Leak check, 100 sockets, on the server", "", "leak check, 100 sockets, on the server, added CPU time", ""],
     ["Inject/heal, 10,000 peers", "nft", "10000 addresses, applied and healed", NFT],

@@ -58,6 +58,24 @@ test_a_leak_is_found_in_a_flap_and_before_the_end_of_a_lease() {
   jq -se '.[1].ok | .verdict == "ended-early" and (.early_ends | map(.cause)) == ["leaked"] and .fails' replies
 }
 
+test_a_scenario_blames_only_the_fault_that_leaked_on_a_connection_that_a_later_step_closes() {
+  hide_the_peer
+  serve_both_families
+  mkfifo request reply
+  daemon client.log ip netns exec n1 bash -c 'while read -r line <request; do eval "$line"; echo >reply; done'
+  cat - nodes.toml >scenario.toml <<'END'
+steps = [
+  { fault = "dead-host 10.0.0.3 --node n1 --name earlier --no-require-hits" },
+  { fault = "dead-host 10.0.0.2 --node n1 --name leaking" },
+  { fault = "dead-host 10.0.0.4 --node n1 --name later --no-require-hits" },
+  { run = { command = "sleep 0.1; echo 'exec 3</dev/tcp/10.0.0.2/7000; read -rn1 <&3' >request; cat reply" } },
+  { run = { command = "echo 'exec 3<&-' >request; cat reply" } },
+]
+END
+  ends 3 playdead run scenario.toml
+  says 'leaking ended early' 'from 10.0.0.2:7000 at 10.0.0.1:' 'earlier matched no' 'later matched no'
+}
+
 # A controller stops renewing a fault whose count is null.
 # tier: slow
 test_only_the_final_count_of_a_leaking_fault_is_null() {

@@ -1,8 +1,11 @@
 //! Finds credentials by the text around them. All patterns ignore case, and take linear time.
+//!
+//! Compiling them all takes longer than an injection, so each is compiled only once a text has one of its clues.
 
 use std::ops::Range;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
+use memchr::memmem;
 use regex::bytes::{Captures, Regex, RegexBuilder};
 
 /// The end of the name of an option, variable or field whose value is a secret.
@@ -13,35 +16,85 @@ const USER: &str = r"(?:--user|--proxy-user|-[a-z]*u|etcdctl[-_]user)";
 /// What separates an option from its value, also as two items of a printed list or across a continued line.
 const GAP: &str = r#"(?:(?:['"],[ \t]*|[ \t]+)(?:\\\n[ \t]*)?|\\\n[ \t]*)"#;
 
+/// The clues for [`SECRET`], and for the other names that the patterns have in its place.
+const SECRET_CLUES: &[&str] = &[
+    "passw",
+    "passphrase",
+    "-pass",
+    "_pass",
+    "sshpass",
+    "requirepass",
+    "-pwd",
+    "_pwd",
+    ";pwd",
+    "cli-auth",
+    "cli_auth",
+    "authorization:",
+    "secret",
+    "private-key",
+    "access-key",
+    "api-key",
+    "private_key",
+    "access_key",
+    "api_key",
+    "apikey",
+    "token",
+];
+/// The clues for [`USER`] before `=` or a [`GAP`].
+const USER_CLUES: &[&str] = &["-user", "_user", "u=", "u ", "u\t", "u'", "u\"", "u\\"];
+
+struct Context {
+    /// In lower case. A text in which the pattern finds a secret has at least one of them.
+    clues: &'static [&'static str],
+    pattern: &'static str,
+    compiled: OnceLock<Regex>,
+}
+
+impl Context {
+    const fn new(clues: &'static [&'static str], pattern: &'static str) -> Self {
+        Self { clues, pattern, compiled: OnceLock::new() }
+    }
+
+    fn regex(&self) -> &Regex {
+        self.compiled.get_or_init(|| compile(self.pattern))
+    }
+}
+
 /// The group `secret` is a whole secret. At the empty group `word` or `argument`, a shell word begins that is one, and
 /// `quote` is then a quote that has already been opened. An alternative without these groups is an exception.
-const CONTEXTS: [&str; 14] = [
+static CONTEXTS: [Context; 14] = [
     // A URL, unless the colon starts a port. People do not always percent-encode `/`, `#` or `@` in a password.
-    r#"://[^\s:/?#\["]*:(?:\d+[/?#"'\\]|(?<secret>[^\s@]*(?:@[^\s/"]*)?)@)"#,
+    Context::new(&["@"], r#"://[^\s:/?#\["]*:(?:\d+[/?#"'\\]|(?<secret>[^\s@]*(?:@[^\s/"]*)?)@)"#),
     // In these schemes, a user name without a password is usually a token.
-    r#"\b(?:https?|nats)://(?<secret>[^\s:/?#\["]*)@"#,
+    Context::new(&["@"], r#"\b(?:https?|nats)://(?<secret>[^\s:/?#\["]*)@"#),
     // A DSN of Go's `mysql` driver.
-    r":(?://[^\s:]*:)?(?<secret>\S*)@(?:tcp[46]?|unix)\(",
+    Context::new(&["@"], r":(?://[^\s:]*:)?(?<secret>\S*)@(?:tcp[46]?|unix)\("),
     // HTTP headers.
-    r"(?:authorization:[ \t]*(?:basic|bearer|token)\b|\bx(?:-[\w.-]*)?SECRET:)[ \t]*(?<word>)",
+    Context::new(
+        SECRET_CLUES,
+        r"(?:authorization:[ \t]*(?:basic|bearer|token)\b|\bx(?:-[\w.-]*)?SECRET:)[ \t]*(?<word>)",
+    ),
     // An assignment. ODBC's `;Pwd=` is a password, unlike the shell's `PWD=`.
-    r#"(?:(?<quote>['"])?[\w.-]*SECRET|;pwd)=(?<word>)"#,
+    Context::new(SECRET_CLUES, r#"(?:(?<quote>['"])?[\w.-]*SECRET|;pwd)=(?<word>)"#),
     // A field. Without the quote, this would match ordinary messages.
-    r#"SECRET[ \t"'\\]*[:=][ \t]*(?<word>)(?:['"]|\\")"#,
+    Context::new(SECRET_CLUES, r#"SECRET[ \t"'\\]*[:=][ \t]*(?<word>)(?:['"]|\\")"#),
     // libpq allows spaces without a quote.
-    r#"password[ \t"'\\]*=[ \t]*(?<word>)"#,
+    Context::new(SECRET_CLUES, r#"password[ \t"'\\]*=[ \t]*(?<word>)"#),
     // An option.
-    r"(?:^|[^\w.-])(?:--no-[\w.-]*|-(?:pass|pwd|[\w.-]*SECRET)GAP(?<argument>))",
+    Context::new(SECRET_CLUES, r"(?:^|[^\w.-])(?:--no-[\w.-]*|-(?:pass|pwd|[\w.-]*SECRET)GAP(?<argument>))"),
     // The options for a user also take a URL, or Docker's `UID:GID`.
-    r#"(?:^|(?<quote>['"])|[^\w.-])USER=(?:\d*:\d*(?:[\s'"]|$)|\w+://|[\w.@$-]*:(?<word>))"#,
-    r#"(?:^|[^\w.-])USER(?:=|GAP)(?<quote>'\\''|['"]|\\")?(?:\d*:\d*(?:[\s'"]|$)|\w+://|[\w.@$-]*:(?<word>))"#,
+    Context::new(USER_CLUES, r#"(?:^|(?<quote>['"])|[^\w.-])USER=(?:\d*:\d*(?:[\s'"]|$)|\w+://|[\w.@$-]*:(?<word>))"#),
+    Context::new(
+        USER_CLUES,
+        r#"(?:^|[^\w.-])USER(?:=|GAP)(?<quote>'\\''|['"]|\\")?(?:\d*:\d*(?:[\s'"]|$)|\w+://|[\w.@$-]*:(?<word>))"#,
+    ),
     // etcdctl.
-    r#" user add (?<quote>['"])?[\w.-]*:(?<word>)"#,
+    Context::new(&[" user add "], r#" user add (?<quote>['"])?[\w.-]*:(?<word>)"#),
     // A line of YAML. With more words, it would be an ordinary message.
-    r"(?m)^[ \t-]*[\w.-]*SECRET:[ \t]+(?<secret>\S+)[ \t]*(?:$|[\r#])",
+    Context::new(SECRET_CLUES, r"(?m)^[ \t-]*[\w.-]*SECRET:[ \t]+(?<secret>\S+)[ \t]*(?:$|[\r#])"),
     // A private key. Blanks are indentation only in a whole key, and otherwise separate the words of a message.
-    r"-----BEGIN [A-Z ]*PRIVATE KEY[-\r\n]*(?<secret>[a-z0-9+/=\r\n\\]*)",
-    r"-----BEGIN [A-Z ]*PRIVATE KEY[-\r\n]*(?<secret>[a-z0-9+/=\r\n\\ \t]*)-----END ",
+    Context::new(&["-----begin "], r"-----BEGIN [A-Z ]*PRIVATE KEY[-\r\n]*(?<secret>[a-z0-9+/=\r\n\\]*)"),
+    Context::new(&["-----begin "], r"-----BEGIN [A-Z ]*PRIVATE KEY[-\r\n]*(?<secret>[a-z0-9+/=\r\n\\ \t]*)-----END "),
 ];
 
 /// How far before an option its program is searched for.
@@ -61,23 +114,31 @@ const MYSQL: &str = "mysql mysqladmin mysqldump mysqlsh mariadb mariadb-admin ma
 
 static OPTION: LazyLock<Regex> = LazyLock::new(|| compile(r#"(?:[ \t]|(?<quote>['"]))(?<name>-[apw])"#));
 static LEADING_GAP: LazyLock<Regex> = LazyLock::new(|| compile("^GAP"));
-static PATTERNS: LazyLock<[Regex; CONTEXTS.len()]> = LazyLock::new(|| CONTEXTS.map(compile));
 static SECRET_NAME: LazyLock<Regex> = LazyLock::new(|| compile("SECRET$"));
 
+fn has_clue(lower_case: &[u8], clues: &[&str]) -> bool {
+    clues.iter().any(|clue| memmem::find(lower_case, clue.as_bytes()).is_some())
+}
+
+fn expand(pattern: &str) -> String {
+    pattern.replace("SECRET", SECRET).replace("USER", USER).replace("GAP", GAP)
+}
+
 fn compile(pattern: &str) -> Regex {
-    let pattern = pattern.replace("SECRET", SECRET).replace("USER", USER).replace("GAP", GAP);
-    RegexBuilder::new(&pattern).unicode(false).case_insensitive(true).build().expect("the patterns are valid")
+    RegexBuilder::new(&expand(pattern)).unicode(false).case_insensitive(true).build().expect("the patterns are valid")
 }
 
 pub(super) fn is_secret_name(name: &[u8]) -> bool {
-    SECRET_NAME.is_match(name)
+    has_clue(&name.to_ascii_lowercase(), SECRET_CLUES) && SECRET_NAME.is_match(name)
 }
 
 /// The secrets may overlap.
 pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
     let of_clients: Vec<_> = OPTION.captures_iter(text).filter_map(|option| client_password(text, &option)).collect();
     let mut secrets = of_clients.clone();
-    for pattern in PATTERNS.iter() {
+    let lower_case = text.to_ascii_lowercase();
+    for context in CONTEXTS.iter().filter(|context| has_clue(&lower_case, context.clues)) {
+        let pattern = context.regex();
         let mut position = 0;
         while let Some(found) = pattern.captures_at(text, position) {
             let quote = found.name("quote").map_or(&[][..], |quote| quote.as_bytes());
@@ -172,5 +233,42 @@ fn quote_at(text: &[u8], at: usize) -> Option<&[u8]> {
         [b'"' | b'\'', ..] => Some(&text[at..=at]),
         [b'\\', b'"', ..] => Some(&text[at..at + 2]),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::strategy::ValueTree;
+    use proptest::string::bytes_regex;
+    use proptest::test_runner::TestRunner;
+
+    use super::*;
+
+    /// proptest cannot generate text for assertions.
+    fn without_assertions(pattern: &str) -> String {
+        let mut plain = pattern.replace("(?:^|", "(?:");
+        for assertion in [r"\b", "(?m)^", "|$", "$|"] {
+            plain = plain.replace(assertion, "");
+        }
+        plain
+    }
+
+    #[test]
+    fn every_text_with_a_secret_has_a_clue() {
+        let mut runner = TestRunner::deterministic();
+        for context in &CONTEXTS {
+            let texts = bytes_regex(&format!("(?i-u){}", without_assertions(&expand(context.pattern)))).unwrap();
+            let mut with_secret = 0;
+            for _ in 0..300 {
+                let text = texts.new_tree(&mut runner).unwrap().current();
+                let Some(found) = context.regex().captures(&text) else { continue };
+                if ["secret", "word", "argument"].iter().any(|group| found.name(group).is_some()) {
+                    with_secret += 1;
+                    assert!(has_clue(&text.to_ascii_lowercase(), context.clues), "{}", text.escape_ascii());
+                }
+            }
+            assert!(with_secret > 30, "{}", context.pattern);
+        }
     }
 }

@@ -10,7 +10,7 @@ use crate::linux::process::table::ProcessTable;
 use crate::linux::process::{Stat, is_session};
 use crate::linux::thread::processor_time;
 
-/// A search for descendants reads the status of every process, which is too slow for each sample.
+/// A search for descendants lists every process, which is too slow for each sample.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(200);
 /// With many processes, the pause after a search is this many times the search's CPU time.
 const SEARCH_PAUSE_FACTOR: u32 = 20;
@@ -19,7 +19,9 @@ const SEARCH_PAUSE_FACTOR: u32 = 20;
 pub(super) struct Departures {
     /// The client's processes in any cgroup, each with its start time.
     known: BTreeMap<ProcessId, u64>,
-    /// Those that are outside the client's cgroups.
+    /// All other processes. None of them can become the client's, so each status is read only once.
+    others: BTreeMap<ProcessId, Stat>,
+    /// Those of the client that are outside its cgroups.
     pub(super) departed: BTreeSet<ProcessId>,
     /// The name of the first one that left.
     pub(super) first: Option<String>,
@@ -71,7 +73,7 @@ impl Departures {
         let began = processor_time();
         let mut roots = members;
         roots.extend(self.known.keys().filter(|pid| self.running(**pid).is_some()));
-        let table = ProcessTable::default();
+        let table = ProcessTable::reusing(std::mem::take(&mut self.others));
         if let Some(orphans) = &mut self.orphans {
             roots.extend(orphans.find(&table, &roots));
         }
@@ -80,6 +82,9 @@ impl Departures {
                 self.known.insert(pid, stat.started);
             }
         }
+
+        self.others.clone_from(table.running());
+        self.others.retain(|pid, _| !self.known.contains_key(pid));
 
         let cost = processor_time().saturating_sub(began);
         self.next_search = Some(Instant::now() + SEARCH_INTERVAL.max(cost * SEARCH_PAUSE_FACTOR));

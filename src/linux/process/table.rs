@@ -37,6 +37,13 @@ impl ProcessTable {
         }
     }
 
+    /// A table that takes the status of some processes from an `earlier` one, if they still exist.
+    pub(crate) fn reusing(mut earlier: BTreeMap<ProcessId, Stat>) -> Self {
+        let table = Self::default();
+        table.running.get_or_init(|| table.find_running(|pid| earlier.remove(&pid).or_else(|| Stat::of(pid))));
+        table
+    }
+
     /// The IDs of all processes, the lowest first.
     pub(crate) fn pids(&self) -> &[ProcessId] {
         self.pids.get_or_init(|| {
@@ -47,10 +54,12 @@ impl ProcessTable {
 
     /// The processes that have not exited.
     pub(crate) fn running(&self) -> &BTreeMap<ProcessId, Stat> {
-        self.running.get_or_init(|| {
-            let all = self.pids().iter().filter_map(|pid| Some((*pid, Stat::of(*pid)?)));
-            all.filter(|(_, stat)| !stat.has_exited()).collect()
-        })
+        self.running.get_or_init(|| self.find_running(Stat::of))
+    }
+
+    fn find_running(&self, mut read: impl FnMut(ProcessId) -> Option<Stat>) -> BTreeMap<ProcessId, Stat> {
+        let all = self.pids().iter().filter_map(|pid| Some((*pid, read(*pid)?)));
+        all.filter(|(_, stat)| !stat.has_exited()).collect()
     }
 
     /// The arguments of every process, starting with its program.

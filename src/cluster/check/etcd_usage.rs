@@ -74,7 +74,8 @@ fn metric(metrics: &str, prefix: &str) -> Option<u64> {
 
 /// The sum over all status codes.
 fn watch_metric(metrics: &str, name: &str) -> Option<u64> {
-    let lines = metrics.lines().filter(|line| line.contains(r#"grpc_service="etcdserverpb.Watch""#));
+    let lines =
+        metrics.lines().filter(|line| line.starts_with(name) && line.contains(r#"grpc_service="etcdserverpb.Watch""#));
     lines.filter_map(|line| metric(line, name)).reduce(u64::saturating_add)
 }
 

@@ -11,6 +11,8 @@ use crate::drill::lab::Etcd;
 use crate::linux::thread::lock;
 
 const MIN_PAUSE: Duration = Duration::from_millis(400);
+/// While nothing changes, the checks would be a large part of a job's CPU time.
+const STEADY_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(3);
 /// On a slow machine the checks would starve the service, so the pause is this many times as long as a check.
 const PAUSE_FACTOR: u32 = 5;
@@ -35,6 +37,7 @@ struct HealthCheck {
 
 /// Fills the log until `stop` is cancelled.
 pub(crate) fn watch_health(etcd: &Etcd, log: &HealthLog, stop: &CancelToken) {
+    let first_start = Instant::now();
     loop {
         let start = Instant::now();
         let check = match etcd.check_health() {
@@ -44,7 +47,8 @@ pub(crate) fn watch_health(etcd: &Etcd, log: &HealthLog, stop: &CancelToken) {
         // A check of an unhealthy cluster mostly waits for timeouts, which costs nothing.
         let work = if check.is_healthy { start.elapsed() } else { Duration::ZERO };
         lock(&log.0).push(check);
-        if !stop.sleep((work * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE)) {
+        let shortest = if log.steady_leader(first_start).is_some() { STEADY_PAUSE } else { MIN_PAUSE };
+        if !stop.sleep((work * PAUSE_FACTOR).clamp(shortest, MAX_PAUSE)) {
             return;
         }
     }

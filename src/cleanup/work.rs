@@ -2,7 +2,7 @@
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
@@ -42,6 +42,12 @@ impl WorkDirectory {
         let metadata = path.symlink_metadata().ok()?;
         let user = process::status(command)?.ruid;
         (metadata.is_dir() && metadata.uid() == user).then_some(path)
+    }
+
+    /// Whether the path lies in a work directory of this process.
+    pub(crate) fn is_in_any_of_this_run(path: &Path) -> bool {
+        let prefix = format!("{PREFIX}{}-", std::process::id());
+        path.iter().any(|name| name.to_string_lossy().starts_with(&prefix))
     }
 
     /// Creates the directory, accessible only to the user who runs the commands.

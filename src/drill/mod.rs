@@ -20,7 +20,7 @@ mod tests;
 use anyhow::Result;
 
 use self::etcd::title;
-pub(crate) use self::etcd::{EtcdDrill, EtcdOptions, Plan, Victims, is_after_stop};
+pub(crate) use self::etcd::{EtcdDrill, EtcdOptions, Plan, PrivateLabs, Victims, is_after_stop};
 pub(crate) use self::lab::{Etcd, Forward, LabConditions, RequestNamespace, check_space_for_labs, service_node};
 pub(crate) use self::leaders::{Coordinator, Labs, LeadersDrill, PairOptions, PairPlan};
 pub(crate) use self::options::{DrillKind, Gate, Judge, Limits, Options, Pattern, Patterns, Request, Service};
@@ -95,14 +95,10 @@ impl Drill {
     }
 
     /// Runs the rounds, then ends what their commands have left running. Returns an error only if it cannot start.
-    pub(crate) fn run(mut self, record: &Record, cancel: &CancelToken) -> Result<Ended> {
+    pub(crate) fn run(self, record: &Record, cancel: &CancelToken) -> Result<Ended> {
         let guard = &begin(record, self.header())?;
         // The other setups are created with their labs, when their rounds begin.
-        let setups = match &self {
-            Self::Peer(drill) => vec![&drill.setup],
-            _ => self.etcd().map_or_default(|drill| drill.jobs.iter().map(|job| &job.setup).collect()),
-        };
-        for setup in setups {
+        if let Self::Peer(PeerDrill { setup, .. }) = &self {
             setup.work.create(guard, &setup.privilege)?;
         }
         for text in self.notes() {
@@ -111,10 +107,10 @@ impl Drill {
         record.zero();
 
         let stage = Stage::new(record, cancel, guard);
-        match &mut self {
+        match &self {
             Self::Peer(drill) => drill.run(&stage),
             Self::Server(drill) => drill.run(&stage),
-            Self::Etcd(drill) => drill.run(&stage),
+            Self::Etcd(drill) => drill.run(&stage, self.round_names().len()),
             Self::Leaders(drill) => drill.run(&stage),
         }
         Ok(stage.finish())

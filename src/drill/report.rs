@@ -5,14 +5,12 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use crate::drill::Drill;
-use crate::drill::etcd::EtcdReport;
+use crate::drill::etcd::{EtcdReport, IN_A_ROW};
 use crate::drill::leaders::LeadersReport;
 use crate::drill::options::BASELINE_KIND;
 use crate::drill::peer::PeerReport;
 use crate::mask::mask;
-use crate::record::{
-    DrillReport, Event, FORMAT, INSIDE_RECORD, RoundReport, RoundResult, RunResult, Stamped, step_order,
-};
+use crate::record::{DrillReport, Event, FORMAT, INSIDE_RECORD, RoundReport, RunResult, Stamped, step_order};
 use crate::recorded_run::Ended;
 use crate::render;
 
@@ -86,8 +84,12 @@ impl Reporter {
     /// The same for the record. A running drill has no `outcome`.
     pub(crate) fn for_record(&self, events: &[Stamped], outcome: Option<RunResult>) -> DrillReport {
         let rounds = rounds(events);
+        let mut round_names = self.round_names.clone();
+        if rounds.iter().any(|round| round.kind == IN_A_ROW.name) {
+            round_names.push(IN_A_ROW.name);
+        }
         DrillReport {
-            round_names: self.round_names.clone(),
+            round_names,
             body: self.report.sections(&rounds, Some(Path::new(INSIDE_RECORD))).join("\n"),
             verdict: outcome.map(|outcome| self.verdict(&rounds, outcome)),
         }
@@ -110,7 +112,7 @@ fn rounds(events: &[Stamped]) -> Vec<&RoundReport> {
 
     // Each job of `--etcd` has a round without a fault. The report has one, and never hides one that did not pass.
     let baselines = rounds.partition_point(|(_, round)| round.kind == BASELINE_KIND);
-    let shown = rounds.drain(..baselines).min_by_key(|(_, round)| round.result == RoundResult::Passed);
+    let shown = rounds.drain(..baselines).min_by_key(|(_, round)| (!round.fails_drill(), round.is_set_aside));
     shown.into_iter().chain(rounds).map(|(_, round)| round).collect()
 }
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context, Result, bail, ensure};
 use nix::fcntl::{Flock, FlockArg};
 
-use super::layout::{Layout, Role, Segment};
+use super::layout::{Layout, PRIVATE_PREFIX, Role, Segment};
 use super::nodes::{self, Node};
 use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::{NAMES, NetNs};
@@ -114,7 +114,10 @@ fn make_node(layout: &Layout, role: Role) -> Result<()> {
         // Ignore the umask, because commands of other users resolve names too.
         fs::set_permissions(&hosts, Permissions::from_mode(0o644))?;
     }
-    let ns = NetNs::create(&Node::of(layout, role).netns)?;
+    let name = Node::of(layout, role).netns;
+    let is_sampled =
+        layout.name.starts_with(PRIVATE_PREFIX) && matches!(role, Role::Agent | Role::Server | Role::Copy(_));
+    let ns = if is_sampled { NetNs::create_for_sampling(&name) } else { NetNs::create(&name) }?;
     sysctl::set(&ns, if role == Role::Switch { &SWITCH } else { &NODE })?;
     match role {
         Role::Router => sysctl::set(&ns, &ROUTER)?,

@@ -169,6 +169,10 @@ pub(super) fn spawn(node: &Node) -> Result<Process> {
     let program = words.next().with_context(|| format!("{} is empty", node.directory().join("command").display()))?;
     let mut etcd = Command::new(program);
     etcd.args(words).env_clear().envs(environment());
+    if node.lab.starts_with(PRIVATE_PREFIX) {
+        // An almost idle member would spend much of its CPU time on waking threads, and a drill runs dozens.
+        etcd.env("GOMAXPROCS", "1");
+    }
     in_lighter_session(etcd.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log));
     let ns = node.namespace()?;
     let child =
@@ -193,6 +197,11 @@ pub(super) fn read_command(node: &Node) -> Result<String> {
 /// When the namespace is gone or `/proc` cannot be read.
 pub(super) fn running(node: &Node) -> Result<Option<Process>> {
     Ok(processes(node)?.into_iter().next())
+}
+
+/// Fails with the last line of its log if the node's etcd has exited.
+pub(crate) fn require_running(node: &Node) -> Result<()> {
+    running(node)?.map(drop).ok_or_else(|| ended(node))
 }
 
 /// The node's etcd, and any wrapper script that has started it without `exec`.

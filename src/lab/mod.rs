@@ -26,13 +26,14 @@ pub(crate) use build::host_name;
 #[cfg(feature = "cli")]
 pub(crate) use certificates::Certificates;
 pub use down::{Removed, down};
+pub(crate) use etcd::require_running;
 pub use etcd::{EtcdBinary, kill, pause, resume, start, stop};
 pub use layout::{DEFAULT_NAME, Layout, MOST_MEMBERS, PRIVATE_PREFIX, Role, check_name};
 pub use link::{plug, unplug};
 pub(crate) use nodes::split_name;
 pub use nodes::{Node, choose, find, labs, log_directory, node, nodes};
 pub(crate) use proxy::unset_proxies_in;
-pub(crate) use space::check_disk_space;
+pub(crate) use space::{check_disk_space, members_that_fit, require_free_space};
 pub use status::{EtcdStatus, NodeStatus, status};
 pub use up::{Made, Options, up};
 pub(crate) use up::{create_hosts, find_etcd, up_with_flags};

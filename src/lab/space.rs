@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use nix::sys::statvfs::statvfs;
 
 use super::nodes::FILES;
+use crate::linux::file::free_bytes;
 
 /// etcd preallocates two WAL files of 64,000,000 bytes each. The rest is for its database and its log.
 const BYTES_PER_MEMBER: u64 = 129_000_000;
@@ -13,7 +13,7 @@ const MIB: u64 = 1 << 20;
 
 /// Fails unless the labs' file system has space for this many more members.
 pub(crate) fn check_disk_space(members: usize) -> Result<()> {
-    let Some(free) = free_bytes() else { return Ok(()) };
+    let Some(free) = free_bytes(Path::new(FILES)) else { return Ok(()) };
     let needed = BYTES_PER_MEMBER * members as u64;
     ensure!(
         free >= needed,
@@ -24,8 +24,13 @@ pub(crate) fn check_disk_space(members: usize) -> Result<()> {
     Ok(())
 }
 
-/// `None` if the file system reports no size, as ramfs does.
-fn free_bytes() -> Option<u64> {
-    let disk = Path::new(FILES).ancestors().find_map(|directory| statvfs(directory).ok())?;
-    (disk.blocks() > 0).then(|| disk.blocks_available() * disk.fragment_size())
+/// For how many more members it has space. `None` if it reports no size.
+pub(crate) fn members_that_fit() -> Option<u64> {
+    Some(free_bytes(Path::new(FILES))? / BYTES_PER_MEMBER)
+}
+
+/// Fails if a running member can no longer write.
+pub(crate) fn require_free_space() -> Result<()> {
+    ensure!(free_bytes(Path::new(FILES)).is_none_or(|free| free >= MIB), "the disk of {FILES} is full");
+    Ok(())
 }

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use encoding_rs::UTF_8;
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
+use nix::sys::statvfs::statvfs;
 
 use super::thread::start;
 
@@ -152,4 +153,10 @@ fn name(kind: FileType) -> &'static str {
         () if kind.is_socket() => "a socket",
         () => "a device",
     }
+}
+
+/// The free space for `path`, which need not exist yet. `None` if its file system reports no size, as ramfs does.
+pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
+    let disk = path.ancestors().find_map(|directory| statvfs(directory).ok())?;
+    (disk.blocks() > 0).then(|| disk.blocks_available() * disk.fragment_size())
 }

@@ -13,6 +13,7 @@ pub mod snapshot;
 pub mod sysctl;
 pub mod thread;
 pub mod timer;
+pub(crate) mod writes;
 pub(crate) mod xtables;
 
 use std::io;

@@ -313,11 +313,28 @@ impl NetNs {
 
     /// Creates a named namespace, as `ip netns add` does.
     pub fn create(name: &str) -> Result<Self> {
+        Self::create_after(name, || {})
+    }
+
+    /// The same with a small TCP table of its own, from Linux 6.1 on. A list of the sockets walks the whole table, and
+    /// the shared one is sized for all of the machine's memory.
+    pub(crate) fn create_for_sampling(name: &str) -> Result<Self> {
+        // The size is a setting of the parent, so this needs a throwaway one.
+        Self::create_after(name, || {
+            if unshare(CloneFlags::CLONE_NEWNET).is_ok() {
+                let _ = std::fs::write("/proc/sys/net/ipv4/tcp_child_ehash_entries", "16384");
+            }
+        })
+    }
+
+    /// `prepare` runs on the thread that then creates the namespace.
+    fn create_after(name: &str, prepare: fn()) -> Result<Self> {
         let path = Self::path_of_name(name)?;
         std::fs::create_dir_all(NAMES).with_context(|| format!("cannot create {NAMES}"))?;
         share_names()?;
         File::create_new(&path).with_context(|| format!("cannot create network namespace {name:?}"))?;
         let made = on_own_thread("netns", || {
+            prepare();
             match unshare(CloneFlags::CLONE_NEWNET) {
                 Err(Errno::EPERM) => {
                     bail!("cannot create a network namespace ({})", remedy::text(Capability::SysAdmin))

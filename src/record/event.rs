@@ -113,6 +113,9 @@ pub(crate) enum Event {
     Note {
         text: String,
     },
+    Jobs {
+        count: usize,
+    },
     Phase {
         text: String,
     },
@@ -176,6 +179,7 @@ impl Event {
             Self::Finish { failed, .. } => failed.iter_mut().collect(),
             Self::Client { .. }
             | Self::Edge { .. }
+            | Self::Jobs { .. }
             | Self::Over { .. }
             | Self::Healed { .. }
             | Self::Node { .. }

@@ -27,6 +27,9 @@ pub(crate) struct RoundReport {
     /// Whether the round goes on with another member, so that this is not its result.
     #[serde(skip)]
     pub(crate) has_pending_turn: bool,
+    /// Whether the round runs again with fewer jobs.
+    #[serde(skip)]
+    pub(crate) is_set_aside: bool,
     /// Why the round did not pass.
     pub(crate) reasons: Vec<String>,
     pub(crate) hint: Option<String>,
@@ -213,9 +216,8 @@ impl RoundReport {
     /// Sets every field that follows from the outcome of a round of `--etcd`.
     pub(crate) fn with_outcome(self, outcome: Outcome) -> Self {
         let mut etcd = self.etcd.unwrap_or_default();
-        let Conclusion { result, is_due_to_client, summary, reasons, hint, .. } =
-            outcome.conclude(&etcd.roles.members.join(", "));
-        etcd.summary = summary;
+        let conclusion = outcome.conclude(&etcd.roles.members.join(", "));
+        etcd.summary.clone_from(&conclusion.summary);
         match outcome {
             Outcome::FailedOver(after) => etcd.failover_ms = Some((after.as_secs_f64() * 1e6).round() / 1e3),
             Outcome::CheckFailed { check, .. } => etcd.failed_check = Some(check),
@@ -224,7 +226,25 @@ impl RoundReport {
             _ => {}
         }
         etcd.outcome = outcome;
-        Self { result, is_due_to_client, reasons, hint, etcd: Some(etcd), ..self }
+        Self { etcd: Some(etcd), ..self }.with_conclusion(conclusion)
+    }
+
+    pub(crate) fn with_conclusion(self, conclusion: Conclusion) -> Self {
+        let Conclusion { result, is_due_to_client, reasons, hint, .. } = conclusion;
+        Self { result, is_due_to_client, reasons, hint, ..self }
+    }
+
+    /// In JSON, a skipped round has no reasons, so they move into its hint.
+    pub(crate) fn skip(mut self) -> Self {
+        let mut parts = std::mem::take(&mut self.reasons);
+        parts.extend(self.hint);
+        Self { result: RoundResult::Skipped, hint: Some(parts.join("; ")), ..self }
+    }
+
+    /// A later turn will have the result of this untested round.
+    pub(crate) fn set_aside(self) -> Self {
+        let hint = Some("drill repeats the round with fewer jobs".into());
+        Self { hint, is_set_aside: true, has_pending_turn: true, ..self }.skip()
     }
 
     /// `None` unless the round had two copies.

@@ -3,19 +3,20 @@
 
 source "$TESTS/kit/src/etcd_drill.sh"
 
-# Each copy of the service adds a line to /run/copies, and then runs its arguments.
+# Each copy of the service writes a line to a file in /run/copies, and then runs its arguments.
 cat >copy.sh <<'END'
 #!/bin/sh
 echo "$PLAYDEAD_WORK $(sed -n 's/^0:://p' /proc/self/cgroup) $(readlink /proc/self/ns/net)" |
-  tee -a /run/copies >"$PLAYDEAD_WORK/copy"
+  tee "/run/copies/$PLAYDEAD_JOB" >"$PLAYDEAD_WORK/copy"
 exec "$@"
 END
 chmod +x copy.sh
+mkdir /run/copies
 
 has_two_separate_copies() {
   local field
   for field in 1 2 3; do
-    [ "$(cut -d ' ' -f "$field" /run/copies | sort -u | wc -l)" = 2 ] || return 1
+    [ "$(cut -d ' ' -f "$field" /run/copies/* | sort -u | wc -l)" = 2 ] || return 1
   done
 }
 
@@ -23,7 +24,7 @@ has_left_nothing() {
   local work cgroup
   while read -r work cgroup _; do
     [[ ! -e $work && ! -e $(findmnt -fnt cgroup2 -o TARGET)$cgroup ]] || return 1
-  done </run/copies
+  done < <(cat /run/copies/*)
   prints_nothing find /run/netns /etc/netns /var/lib/playdead -mindepth 1 &&
     ! pgrep -f -- '--initial-cluster-token=private-drill|agent\.py|^sleep 30[01]| guard$'
 }
@@ -40,18 +41,18 @@ test_jobs_need_the_private_lab() {
 
 # tier: slow
 test_two_jobs_give_one_report_in_the_serial_order() {
-  # The first job has only dead-process, which starts before all-refused.
-  drill 3 --etcd --every 500ms --jobs 2 --kinds all-silent,all-refused,dead-process --max-gap 5s --down 6s --recover-within 15s \
+  # With only two failures for `in-a-row`, it does not run.
+  drill 3 --etcd --every 500ms --jobs 2 --kinds all-silent,flap-process,dead-process --max-gap 5s --down 6s --recover-within 15s \
     --settle 1s --out record --request ./works.sh -- ./copy.sh ./agent.py --defect pinned
   holds '[.rounds[] | "\(.kind):\(.result)"] ==
-    ["no-fault:passed", "all-silent:passed", "all-refused:passed", "dead-process:failed"]'
+    ["no-fault:passed", "all-silent:passed", "flap-process:passed", "dead-process:failed"]'
   holds '[.rounds[1:][].log] == ["output/2.txt", "output/3.txt", "output/4.txt"] and (.failed | length == 1)'
   has_two_separate_copies
 
-  [ "$(grep -oP '<testcase name="\K[a-z-]+(?=")' record/junit.xml | xargs)" = 'no-fault all-silent all-refused dead-process' ]
+  [ "$(grep -oP '<testcase name="\K[a-z-]+(?=")' record/junit.xml | xargs)" = 'no-fault all-silent flap-process dead-process' ]
   [ "$(grep -l 'starting the service' record/output/* | xargs)" = 'record/output/1.2.txt record/output/1.txt' ]
   grep -q '^| drill-.*-job2 ' record/summary.md
-  diff <(sort record/work/job{1,2}/copy) <(sort -u /run/copies)
+  diff <(sort record/work/job{1,2}/copy) <(sort /run/copies/*)
   has_left_nothing
 }
 
@@ -68,7 +69,7 @@ test_an_error_in_one_job_ends_the_drill() {
 # tier: slow
 test_no_lab_is_idle_and_a_signal_or_a_crash_leaves_none() {
   for signal in INT KILL; do
-    : >/run/copies
+    rm -f /run/copies/*
     set -m
     "$PLAYDEAD" drill --etcd --jobs 9 --kinds dead-host,election --timeout 5m --request 'sleep 300' -- \
       ./copy.sh sh -c 'trap "" HUP; exec sleep 301' >drill.log 2>&1 &

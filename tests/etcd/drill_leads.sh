@@ -84,7 +84,7 @@ test_the_sound_agent_passes_every_round() {
 starts=$(cat "$PLAYDEAD_WORK/starts")x
 echo "$starts" >"$PLAYDEAD_WORK/starts"
 touch "$PLAYDEAD_SHARED/$PLAYDEAD_COPY"
-echo "$PLAYDEAD_JOB $(hostname) $PLAYDEAD_COPY $PLAYDEAD_ADDRESS $starts $(ls "$PLAYDEAD_SHARED" | xargs)" >>starts
+echo "$PLAYDEAD_JOB $(hostname) $PLAYDEAD_COPY $PLAYDEAD_ADDRESS $starts $(ls "$PLAYDEAD_SHARED" | xargs)" >>"starts.$PLAYDEAD_JOB"
 setsid ./agent.py --ttl 6 &
 wait
 END
@@ -99,6 +99,7 @@ END
   holds '.rounds[-7].copies[0].each_second | test("^L+\\|-{7,}\\|")'
   holds '.rounds[-1].copies | length == 3 and (.[1].each_second | test("^\\.+\\|\\.+-{10,}\\|"))'
 
+  cat starts.* >starts
   [ "$(grep -c ' copy1 copy1 10.77.0.21 x copy1$' starts)" = "$turns" ]
   [ "$(grep -c ' copy2 copy2 10.77.0.22 x copy1 copy2$' starts)" = "$turns" ]
   [ "$(grep -c ' copy3 copy3 10.77.0.23 x copy1 copy2 copy3$' starts)" = 1 ]

@@ -81,17 +81,17 @@ test_only_the_restarts_find_a_leader_that_trusts_its_timer() {
 test_a_sound_client_passes_every_round_with_a_server_for_each_job() {
   # This server leaves its start script, and needs two seconds more after it has opened its port.
   cat >server.sh <<END
-echo "\$PLAYDEAD_JOB \$(hostname) \$PLAYDEAD_SERVER \$(ls "\$PLAYDEAD_WORK" | grep -c started)" >>starts
+echo "\$PLAYDEAD_JOB \$(hostname) \$PLAYDEAD_SERVER \$(ls "\$PLAYDEAD_WORK" | grep -c started)" >>"starts.\$PLAYDEAD_JOB"
 touch "\$PLAYDEAD_WORK/started"
 $redis --daemonize yes --pidfile "\$PLAYDEAD_WORK/pid"
 (sleep 2; redis-cli set ready yes) &
 END
   drill 0 --server 'sh server.sh' --server-ready '[ "$(redis-cli get ready)" = yes ]' "${brief[@]}" --jobs 2 \
-    --setup 'redis-cli -h "$PLAYDEAD_SERVER" get ready >>setups' --out record -- ./redis_clients.py sound
+    --setup 'redis-cli -h "$PLAYDEAD_SERVER" get ready >>"setups.$PLAYDEAD_JOB"' --out record -- ./redis_clients.py sound
   results_are "$(printf '%s:passed\n' dead-process hung-process dead-host forgotten power-cycle start-alone dead-behind-proxy | xargs)"
-  [ "$(xargs <setups)" = 'yes yes' ]
-  [ "$(grep ' 0$' starts | sort | xargs)" = '1 server 10.77.0.20 0 2 server 10.77.0.20 0' ]
-  [ "$(grep -c ' 1$' starts)" = 4 ]
+  [ "$(cat setups.* | xargs)" = 'yes yes' ]
+  [ "$(grep -h ' 0$' starts.* | sort | xargs)" = '1 server 10.77.0.20 0 2 server 10.77.0.20 0' ]
+  [ "$(cat starts.* | grep -c ' 1$')" = 4 ]
   grep -q 'playdead: killed' record/output/server-*.txt
   has_left_nothing
 }

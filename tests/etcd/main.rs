@@ -22,6 +22,7 @@ testkit::shell_modules!(
     client_table,
     configurations,
     drill,
+    drill_choice,
     drill_conditions,
     drill_environment,
     drill_etcd,

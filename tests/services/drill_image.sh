@@ -192,6 +192,6 @@ test_the_image_passes_every_round() {
   import_agent docker
   drill 0 --etcd --etcd-tls --etcd-auth --jobs 3 --every 500ms --request ./works.sh -- \
     docker run --rm -e ETCD_ENDPOINTS localhost/agent
-  holds '[.rounds[1:][] | select(.result == "passed") | .kind] | unique | length == 15'
+  holds '[.rounds[1:][] | select(.result == "passed") | .kind] | unique | length == 16'
   is_clean docker
 }

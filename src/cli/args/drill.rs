@@ -445,8 +445,8 @@ impl DrillArgs {
         if self.pair.leads.is_some() { 2 } else { 0 }
     }
 
-    pub(crate) fn jobs(&self) -> usize {
-        self.jobs.map_or(1, NonZeroUsize::get)
+    pub(crate) fn jobs(&self) -> Option<usize> {
+        self.jobs.map(NonZeroUsize::get)
     }
 
     /// The peers and filters that all rounds share, and a name that no other fault has.
@@ -455,7 +455,10 @@ impl DrillArgs {
             name: format!("drill-{:08x}", fastrand::u32(..)).parse().ok(),
             with: entries(&self.with),
             except: entries(&self.except),
-            scope: self.scope.clone().or_else(|| (self.jobs() > 1).then(|| ProgramScope::Command(ProcessId::own()))),
+            scope: self
+                .scope
+                .clone()
+                .or_else(|| (self.jobs() > Some(1)).then(|| ProgramScope::Command(ProcessId::own()))),
             connects_to: self.connects_to.as_deref().map(entries),
             allow_lockout: self.allow_lockout || self.dry_run,
             allow_host_network: self.allow_host_network,

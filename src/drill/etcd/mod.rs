@@ -1,9 +1,10 @@
 //! `drill --etcd`: one run of a service goes through the failures of an etcd cluster.
 //!
-//! Each job has its own cluster and service. It must stay on one thread, whose ID names the cgroup of its service.
+//! Each job has its own cluster and service.
 
 mod census;
 mod health;
+mod job;
 mod judge;
 mod needs;
 mod plan;
@@ -11,33 +12,28 @@ mod report;
 mod round;
 mod split;
 
-use std::sync::Arc;
-use std::thread;
+use std::sync::{Arc, Mutex};
 
-use anyhow::{Error, Result, anyhow};
+use anyhow::{Context, Result};
 
-use self::census::{CensusLog, take_censuses};
-use self::health::{HealthLog, watch_health};
+use self::job::{Lab, Pass};
 #[cfg(test)]
 pub(super) use self::judge::{BeforeFailure, Census, Changes, Counts, FailedCheck, Grace, Observations, Recording};
-pub(crate) use self::plan::{Plan, Victims};
+use self::plan::Effect;
+pub(crate) use self::plan::{IN_A_ROW, Plan, Victims};
 pub(crate) use self::report::is_after_stop;
 pub(super) use self::report::{ClusterSummary, EtcdReport, describe_verdict};
-use self::round::EtcdRounds;
-use self::split::split_plans;
-use crate::cleanup::cancel::CancelToken;
+use self::split::{MAX_TURNS, split_rounds, useful_jobs};
 use crate::drill::lab::{Etcd, LabConditions};
-use crate::drill::options::{BASELINE_KIND, NO_FAULT, Options};
+use crate::drill::options::{BASELINE_KIND, Gate, NO_FAULT, Options};
 use crate::drill::service::{Launch, Setup};
-use crate::drill::stage::{Stage, StepEnd, step_id};
-use crate::error::{Missing, Usage, is_of};
-use crate::fault::joined;
-use crate::linux::thread::{at_once, start_in};
+use crate::drill::stage::{Jobs, Stage, Wanted};
+use crate::linux::thread::lock;
 use crate::ops::Executor;
 use crate::recorded_run::DryRun;
 
-const SHARED_FILES_ADVICE: &str = "with --jobs, several copies of the service run at once; if they share a fixed path, \
-     move it into $PLAYDEAD_WORK, or omit --jobs";
+/// With fewer failures, `in-a-row` would take longer than their own rounds. drill then chooses one job.
+const MIN_SERIES: usize = 3;
 
 /// The rounds with one copy, and the shell commands that run beside the requests.
 #[derive(Debug, Clone, Default)]
@@ -53,16 +49,19 @@ pub(crate) struct EtcdDrill {
     pub(crate) options: Options,
     pub(crate) etcd: EtcdOptions,
     cluster: ClusterSummary,
-    pub(super) jobs: Vec<Job>,
+    launch: Launch,
+    /// `None` on the user's cluster.
+    labs: Option<PrivateLabs>,
+    /// The first job takes it. `None` without any round.
+    first_lab: Mutex<Option<Box<Lab>>>,
 }
 
-/// Dropping it removes its private cluster, but not its work directory.
-pub(super) struct Job {
-    /// Counted from 1. `None` for the only job, which no message names.
-    number: Option<usize>,
-    options: EtcdOptions,
-    etcd: Arc<Etcd>,
-    pub(super) setup: Setup,
+/// How to start the cluster of a job.
+pub(crate) struct PrivateLabs {
+    pub(crate) conditions: LabConditions,
+    /// The number of hosts for copies.
+    pub(crate) copies: u8,
+    pub(crate) version: Option<String>,
 }
 
 impl EtcdOptions {
@@ -72,14 +71,27 @@ impl EtcdOptions {
         baseline.into_iter().chain(self.plans.iter().map(|plan| plan.name)).collect()
     }
 
-    fn split(&self, jobs: usize) -> Vec<Self> {
-        split_plans(&self.plans, jobs).into_iter().map(|plans| Self { plans, ..self.clone() }).collect()
+    /// The rounds with a fault, each with its number.
+    fn numbered(&self) -> Vec<(usize, &'static Plan)> {
+        (2..).zip(self.plans.iter().copied()).collect()
+    }
+
+    /// The failures of `in-a-row`. A brief flap or long outage would only repeat the failure of another round.
+    fn series(&self, gate: &Gate) -> Vec<&'static Plan> {
+        let mut plans = self.plans.clone();
+        plans.retain(|plan| plan.complication().is_none() && plan.effect() != Effect::Flapping);
+        plans.retain(|plan| !gate.accepted.contains(&plan.name));
+        plans
     }
 
     /// The dry run, with the `later` rounds at its end. It has no rules, because they depend on the members in use.
     pub(crate) fn list_rounds(&self, options: &Options, later: &[&'static str]) -> Result<DryRun> {
         let names_of = |etcd: &Self| [&etcd.round_names(), later].concat();
-        let jobs: Vec<_> = self.split(options.jobs).iter().map(names_of).collect();
+        let mut jobs = Vec::new();
+        for share in split_rounds(&self.numbered(), options.jobs.unwrap_or(1), MAX_TURNS) {
+            jobs.push(names_of(&Self { plans: share.iter().map(|(_, plan)| *plan).collect(), ..self.clone() }));
+        }
+
         let mut listing = DryRun::default();
         for name in names_of(self) {
             let earlier_rounds = jobs.iter().find_map(|names| names.iter().position(|other| *other == name));
@@ -96,40 +108,51 @@ pub(super) fn title(name: &str) -> String {
 }
 
 impl EtcdDrill {
-    /// Calls `connect` once for each job, and validates the faults. Only the private cluster has a `version`.
+    /// Validates the faults on the first job's cluster, which `connect` starts or reaches.
     pub(crate) fn new(
         options: Options,
         etcd: EtcdOptions,
-        launch: &Launch,
-        version: Option<String>,
-        connect: impl Fn(&Options) -> Result<(Etcd, Executor)> + Sync,
+        launch: Launch,
+        labs: Option<PrivateLabs>,
+        connect: impl FnOnce(&Options) -> Result<(Etcd, Executor)>,
     ) -> Result<Self> {
-        let shares = etcd.split(options.jobs);
-        let tasks = shares.iter().map(|_| || connect(&options));
-        let clusters = at_once(tasks.collect()).into_iter().collect::<Result<Vec<_>>>()?;
-        let mut members = LabConditions::member_names();
-        if let Some((cluster, _)) = clusters.first() {
-            cluster.check_tools(&etcd.plans)?;
-            members = cluster.names();
+        let version = labs.as_ref().and_then(|labs| labs.version.clone());
+        let cluster = ClusterSummary { version, members: LabConditions::member_names() };
+        let mut drill = Self { options, etcd, cluster, launch, labs, first_lab: Mutex::default() };
+        if drill.etcd.plans.is_empty() {
+            return Ok(drill);
         }
 
-        let count = shares.len();
-        let mut jobs = Vec::new();
-        for (number, (share, (cluster, executor))) in (1..).zip(shares.into_iter().zip(clusters)) {
-            let cluster = Arc::new(cluster);
-            let own =
-                if options.jobs > 1 { options.with_name_suffix(&format!("job{number}")) } else { options.clone() };
-            let setup = Setup::new(own, executor, launch.clone())?.on_etcd(&cluster, number)?;
-            for kind in Plan::fault_kinds(&etcd.plans) {
-                setup.rehearse(setup.options.on_targets(setup.options.fault(kind)), false)?;
-            }
-            jobs.push(Job { number: (count > 1).then_some(number), options: share, etcd: cluster, setup });
+        let (cluster, executor) = connect(&drill.options)?;
+        cluster.check_tools(&drill.etcd.plans)?;
+        drill.cluster.members = cluster.names();
+        let lab = drill.set_up(cluster, executor, 1)?;
+        for kind in Plan::fault_kinds(&drill.etcd.plans) {
+            lab.setup.rehearse(lab.setup.options.on_targets(lab.setup.options.fault(kind)), false)?;
         }
-        Ok(Self { options, etcd, cluster: ClusterSummary { version, members }, jobs })
+        drill.first_lab = Mutex::new(Some(Box::new(lab)));
+        Ok(drill)
     }
 
-    pub(crate) fn plans_by_job(&self) -> impl Iterator<Item = &[&'static Plan]> {
-        self.jobs.iter().map(|job| &job.options.plans[..])
+    fn set_up(&self, cluster: Etcd, executor: Executor, job: usize) -> Result<Lab> {
+        let mut options = self.options.clone();
+        if options.may_have_several_jobs() {
+            options = options.with_name_suffix(&format!("job{job}"));
+        }
+        let etcd = Arc::new(cluster);
+        Ok(Lab { setup: Setup::new(options, executor, self.launch.clone())?.on_etcd(&etcd, job)?, etcd })
+    }
+
+    /// Only the first job of the first pass can be on the user's cluster.
+    fn lab_for(&self, job: usize) -> Result<Lab> {
+        if job == 1
+            && let Some(lab) = lock(&self.first_lab).take()
+        {
+            return Ok(*lab);
+        }
+        let labs = self.labs.as_ref().context("only private clusters allow several jobs")?;
+        let (cluster, nodes) = Etcd::in_private_lab(&labs.conditions, labs.copies)?;
+        self.set_up(cluster, Executor::direct(nodes), job)
     }
 
     pub(super) fn notes(&self) -> Vec<String> {
@@ -147,78 +170,25 @@ impl EtcdDrill {
         notes
     }
 
-    pub(super) fn run(&self, stage: &Stage) {
-        for job in &self.jobs {
-            if let Some(number) = job.number {
-                let rounds = joined(job.options.plans.iter().map(|plan| plan.name), ", ");
-                stage.record.note(format!("job {number} runs {rounds}"));
-            }
+    /// `in-a-row` gets the number after `last_round`.
+    pub(super) fn run(&self, stage: &Stage, last_round: usize) {
+        let mut rounds = self.etcd.numbered();
+        let has_series = self.etcd.series(&self.options.gate).len() >= MIN_SERIES;
+        if has_series {
+            rounds.push((last_round + 1, &IN_A_ROW));
         }
-        stage.schedule(self.jobs.len(), self.jobs.iter().collect(), |job, _| job.run(stage, &self.etcd.plans));
-        for job in &self.jobs {
-            stage.keep_work_files(&job.setup, job.number.map(|number| format!("job{number}")).as_deref());
-        }
+        let wanted = match self.options.jobs {
+            Some(given) => Wanted::Exactly(given),
+            None if has_series => Wanted::AtMost(useful_jobs(&rounds)),
+            None => Wanted::Exactly(1),
+        };
+        Jobs::run(stage, wanted, rounds, |jobs, rounds| {
+            let pass = Pass::new(self, rounds);
+            jobs.start_all(|job| pass.run(job));
+        });
     }
 
     pub(super) fn report(&self) -> EtcdReport {
         EtcdReport { cluster: self.cluster.clone(), options: self.etcd.clone(), limits: self.options.limits }
     }
-}
-
-impl Job {
-    /// Runs its rounds in order, beside the health checks. Their positions in `all_plans` number the steps.
-    fn run(&self, stage: &Stage, all_plans: &[&'static Plan]) -> Result<()> {
-        let health = HealthLog::default();
-        let census = CensusLog::default();
-        let finished = CancelToken::new();
-        thread::scope(|scope| {
-            let _stop_watching = finished.cancel_on_drop();
-            start_in(scope, || watch_health(&self.etcd, &health, &finished))?;
-            start_in(scope, || take_censuses(&self.etcd, &health, &census, &finished))?;
-
-            let mut rounds = EtcdRounds::new(&self.options, &self.etcd, &health, &census);
-            self.run_without_fault(stage, &mut rounds);
-            for (number, &plan) in (2..).zip(all_plans) {
-                if self.options.plans.iter().any(|own| own.name == plan.name) {
-                    stage.run_turns(number, |step| {
-                        let end =
-                            stage.run_step(&self.setup, plan.name, step, |context| rounds.run(Some(plan), context));
-                        self.name_in_error(stage, end)
-                    });
-                }
-            }
-            rounds.end()
-        })
-    }
-
-    /// This is step 1 in the first job, and 1.2, 1.3 in the others.
-    fn run_without_fault(&self, stage: &Stage, rounds: &mut EtcdRounds) {
-        let title = self.number.map_or(NO_FAULT.into(), |job| format!("{NO_FAULT} (job {job})"));
-        let step = step_id(1, self.number.unwrap_or(1));
-        let end = stage.run_step(&self.setup, &title, step, |context| rounds.run(None, context));
-        let mut end = self.name_in_error(stage, end);
-        if self.number.is_some() {
-            end.error = end.error.map(advise_on_shared_files);
-        }
-        stage.add(end);
-    }
-
-    fn name_in_error(&self, stage: &Stage, mut end: StepEnd) -> StepEnd {
-        if let Some(job) = self.number
-            && !stage.cancel.is_cancelled()
-            && let Some(error) = end.error.take()
-        {
-            // The drill's last line has only one job's error, and waits for the turns of the others.
-            stage.record.note(format!("stopping after the running rounds, because job {job} had an error: {error:#}"));
-            end.error = Some(error.context(format!("job {job}")));
-        }
-        end
-    }
-}
-
-fn advise_on_shared_files(error: Error) -> Error {
-    if is_of::<Usage>(&error) || is_of::<Missing>(&error) {
-        return error;
-    }
-    anyhow!("{error:#}; {SHARED_FILES_ADVICE}")
 }

@@ -51,6 +51,10 @@ static ONLY_BY_NAME: &[Plan] = &[
     row("restore", All, &[Snapshot], Node(Kill), &[Restore, Apply(Start), AwaitQuorum], Recovery, "the cluster is restored from an older snapshot"),
 ];
 
+/// Joins the rounds when jobs share them, and cannot be named. `round/series.rs` runs it, and reads only its name.
+pub(crate) static IN_A_ROW: Plan =
+    row("in-a-row", All, &[], Roll, &[Heal], Recovery, "one run of the service gets each failure briefly");
+
 /// With fewer members, the others lose their quorum when one fails.
 const FAULT_TOLERANT_SIZE: usize = 3;
 
@@ -246,6 +250,10 @@ impl Plan {
     /// Whether the round goes on after a turn that has passed.
     pub(crate) fn needs_every_turn(&self) -> bool {
         matches!(self.victims, InUse | UnusedThenBusiest)
+    }
+
+    pub(crate) fn is_series(&self) -> bool {
+        self.name == IN_A_ROW.name
     }
 
     /// Such rounds come last, because a service may not work a second time.

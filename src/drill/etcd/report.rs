@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::EtcdOptions;
-use super::plan::{Plan, Victims};
+use super::plan::{IN_A_ROW, Plan, Victims};
 use crate::drill::options::{BASELINE_KIND, Limits};
 use crate::drill::stage::{describe_accepted, indented, sections};
 use crate::fault::joined;
@@ -112,6 +112,7 @@ pub(crate) fn describe_verdict(
     if result == RunResult::Unmet {
         let unmet = rows.iter().filter(|row| row.fails_drill());
         let rounds: BTreeSet<_> = unmet.filter(|row| !is_after_stop(row)).map(|row| row.kind).collect();
+        let planned = planned + usize::from(rows.iter().any(|row| row.kind == IN_A_ROW.name));
         verdict = format!("{} of {planned} rounds did not pass", rounds.len());
     }
     verdict.push_str(&describe_accepted(rows, accepted));

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 use super::client_port::ClientPort;
 use super::forward::Forward;
@@ -17,6 +17,7 @@ const MEMBERS: u8 = 3;
 const PRE_VOTE: &str = "--pre-vote=true";
 
 /// How the lab differs from the default. It applies to every round.
+#[derive(Clone)]
 pub(crate) struct LabConditions {
     pub(crate) binary: Option<PathBuf>,
     pub(crate) has_tls: bool,
@@ -51,6 +52,11 @@ pub(crate) fn check_space_for_labs(count: usize) -> Result<()> {
     }
 }
 
+/// For how many more labs the disk has space. `None` if it reports no size.
+pub(crate) fn labs_that_fit() -> Option<u64> {
+    Some(lab::members_that_fit()? / u64::from(MEMBERS))
+}
+
 impl PrivateCluster {
     pub(super) fn start(conditions: &LabConditions, copies: u8) -> Result<Self> {
         let mut private = PrivateLab::reserve(MEMBERS, copies)?;
@@ -73,6 +79,15 @@ impl PrivateCluster {
         wait_for_lab_with(private.name(), &client_port.access()?, &made, &never)
             .map_err(|error| made.check_members().err().unwrap_or(error))?;
         Ok(Self { lab: Arc::new(private), client_port })
+    }
+
+    /// Fails if a member has exited, or the disk is full.
+    pub(super) fn require_intact(&self) -> Result<()> {
+        let members = (1..=MEMBERS).map(|number| lab::Node::of(&self.lab.layout, Role::Etcd(number)));
+        let problems = members.map(|member| lab::require_running(&member)).chain([lab::require_free_space()]);
+        let problems: Vec<_> = problems.filter_map(Result::err).map(|error| format!("{error:#}")).collect();
+        ensure!(problems.is_empty(), problems.join("; "));
+        Ok(())
     }
 
     /// The members among them have drill's certificate and password.

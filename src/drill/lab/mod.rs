@@ -22,7 +22,7 @@ pub(crate) use self::forward::Forward;
 pub(super) use self::forward::Relay;
 pub(super) use self::history::{GrantedLease, History, LeaseId};
 use self::members::PrivateCluster;
-pub(crate) use self::members::{LabConditions, check_space_for_labs};
+pub(crate) use self::members::{LabConditions, check_space_for_labs, labs_that_fit};
 pub(super) use self::no_proxy::variables as no_proxy_variables;
 pub(crate) use self::private::service_node;
 pub(super) use self::private::{LabHost, PrivateLab};
@@ -204,6 +204,11 @@ impl Etcd {
         let has_tls = self.is_lab_with_tls() || self.tls_files != TlsFiles::default();
         let timeout = if has_tls { TLS_HEALTH_TIMEOUT } else { HEALTH_TIMEOUT };
         check_health(Evidence::Active, &self.checked, self.observer.as_slice(), timeout)
+    }
+
+    /// What is wrong with a private cluster whose members should all be running.
+    pub(super) fn find_damage(&self) -> Option<String> {
+        Some(self.private.as_ref()?.require_intact().err()?.to_string())
     }
 
     pub(super) fn member(&self, name: &str) -> Result<EtcdMember<'_>> {

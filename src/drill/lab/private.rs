@@ -8,9 +8,11 @@ use anyhow::Result;
 use super::forward::{Forward, Relay};
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{CleanupAction, Guard};
+use crate::id::ProcessId;
 use crate::lab::{self, Layout, OwnerLock, PRIVATE_PREFIX, Role};
 use crate::linux::container::launch::Network;
 use crate::linux::netns::NetNs;
+use crate::linux::process::table::ProcessTable;
 
 pub(crate) struct PrivateLab {
     pub(super) layout: Layout,
@@ -71,6 +73,13 @@ impl PrivateLab {
     /// The addresses and names that resolve for the service.
     pub(crate) fn addresses_and_names(&self) -> Vec<String> {
         self.hosts[0].network.hosts.iter().flat_map(|(address, name)| [address.to_string(), name.clone()]).collect()
+    }
+
+    /// The processes on all of its hosts.
+    pub(crate) fn processes(&self, table: &ProcessTable) -> Vec<ProcessId> {
+        let hosts = self.layout.roles().into_iter().map(|role| lab::Node::of(&self.layout, role).netns);
+        let ids = hosts.filter_map(|name| NetNs::named(&name).and_then(|ns| ns.id()).ok());
+        ids.flat_map(|id| table.in_netns(id)).collect()
     }
 
     /// The endpoints of `--forward`.

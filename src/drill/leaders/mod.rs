@@ -7,6 +7,7 @@ mod plan;
 mod report;
 mod round;
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use crate::drill::etcd::EtcdDrill;
 use crate::drill::lab::{Etcd, LabConditions};
 use crate::drill::options::Options;
 use crate::drill::service::{Launch, SHARED_SUBDIRECTORY, ServerOptions, Setup};
-use crate::drill::stage::{Stage, StepEnd};
+use crate::drill::stage::{Job, Jobs, Stage, Step, StepEnd};
 use crate::ops::Executor;
 
 #[derive(Debug, Clone)]
@@ -77,54 +78,47 @@ impl LeadersDrill {
         }
     }
 
-    pub(super) fn run(&mut self, stage: &Stage) {
-        if let Labs::Etcd { with_one_copy, .. } = &mut self.labs {
-            with_one_copy.run(stage);
-            if !self.pair.plans.is_empty() {
-                // Frees the disk space for the labs of the pairs.
-                with_one_copy.jobs.clear();
-            }
+    pub(super) fn run(&self, stage: &Stage) {
+        let count = self.round_names().len();
+        if let Some(with_one_copy) = self.with_one_copy() {
+            with_one_copy.run(stage, count);
         }
 
-        let first = 1 + self.round_names().len() - self.pair.plans.len();
-        let rounds = (first..).zip(self.pair.plans.iter().copied()).collect();
-        stage.schedule(self.options.jobs, rounds, |(number, plan), job| {
-            let mut tested = TestedMembers::default();
-            stage.run_turns(number, |step| {
-                let end = self.run_turn(stage, plan, &mut tested, &step, job);
-                end.unwrap_or_else(|error| StepEnd { step, error: Some(error), ..StepEnd::default() })
+        let mut rounds: Vec<_> = (1 + count - self.pair.plans.len()..).zip(self.pair.plans.iter().copied()).collect();
+        if self.options.may_have_several_jobs() {
+            rounds.sort_by_key(|(_, plan)| Reverse(plan.length_in_ttls()));
+        }
+        Jobs::run(stage, self.options.jobs.into(), rounds, |jobs, rounds| {
+            jobs.schedule(rounds, |job, number, plan| {
+                let mut tested = TestedMembers::default();
+                job.run_turns(number, plan.name, plan.name, |step| {
+                    self.run_turn(job, plan, &mut tested, step).unwrap_or_else(|error| step.end_with(error))
+                });
             });
-            Ok(())
         });
     }
 
     /// Fails if it cannot create the lab, which ends with the turn.
-    fn run_turn(
-        &self,
-        stage: &Stage,
-        plan: &'static PairPlan,
-        tested: &mut TestedMembers,
-        step: &str,
-        job: usize,
-    ) -> Result<StepEnd> {
-        let options = self.options.with_name_suffix(&format!("step{step}"));
+    fn run_turn(&self, job: Job, plan: &'static PairPlan, tested: &mut TestedMembers, step: &Step) -> Result<StepEnd> {
+        let stage = job.jobs.stage;
+        let options = self.options.with_name_suffix(&format!("step{}", step.id));
         let etcd;
         let (mut setup, coordinator) = match &self.labs {
             Labs::Etcd { conditions, .. } => {
                 let (started, cluster) = Etcd::in_private_lab(conditions, plan.copies())?;
                 etcd = Arc::new(started);
                 let setup = Setup::new(options, Executor::direct(cluster), self.launch.clone())?;
-                (setup.on_etcd(&etcd, job)?, LabCoordinator::Etcd(&etcd))
+                (setup.on_etcd(&etcd, job.number)?, LabCoordinator::Etcd(&etcd))
             }
             Labs::Server(server) => {
-                (server.create_lab(options, &self.launch, plan.copies(), job)?, LabCoordinator::Server(server))
+                (server.create_lab(options, &self.launch, plan.copies(), job.number)?, LabCoordinator::Server(server))
             }
         };
         setup.work.subdirectories = setup.service_hosts().iter().map(|host| host.name.clone()).collect();
         setup.work.subdirectories.push(SHARED_SUBDIRECTORY.into());
         setup.work.create(stage.guard, &setup.privilege)?;
 
-        let end = stage.run_step(&setup, plan.name, step.to_owned(), |context| {
+        let end = job.run_step(&setup, step, |context| {
             let report = round::run(plan, &self.pair, coordinator, tested, context)?;
             Ok(tested.add_turn(report))
         });

@@ -133,6 +133,17 @@ impl PairPlan {
         if self.has(AddCopy) { 3 } else { 2 }
     }
 
+    /// Roughly how long its steps take.
+    pub(super) fn length_in_ttls(&self) -> u32 {
+        let length = |step: &Step| match step {
+            CutOffWithMember | RequireMemberUse => 2,
+            Outlast(ttls) => ttls + 1,
+            AwaitTakeover | Forget | AddCopy => 1,
+            _ => 0,
+        };
+        self.steps.iter().map(length).sum()
+    }
+
     pub(super) fn has(&self, step: Step) -> bool {
         self.steps.contains(&step)
     }

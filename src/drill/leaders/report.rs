@@ -24,11 +24,12 @@ pub(crate) struct LeadersReport {
 
 impl LeadersReport {
     pub(crate) fn sections(&self, rounds: &[&RoundReport], out: Option<&Path>) -> Vec<String> {
-        let (with_one_copy, pairs) = rounds.split_at(rounds.partition_point(|round| round.pair().is_none()));
+        let (pairs, with_one_copy): (Vec<_>, Vec<_>) =
+            rounds.iter().copied().partition(|round| PairPlan::named(round.kind).is_some());
         let etcd = self.with_one_copy.as_ref();
-        let mut parts = Vec::from_iter(etcd.and_then(|etcd| etcd.table(with_one_copy)));
+        let mut parts = Vec::from_iter(etcd.and_then(|etcd| etcd.table(&with_one_copy)));
         if !pairs.is_empty() {
-            parts.push(table(&etcd.map_or("one server".into(), EtcdReport::describe_cluster), pairs, self.limit));
+            parts.push(table(&etcd.map_or("one server".into(), EtcdReport::describe_cluster), &pairs, self.limit));
         }
         parts.extend(EtcdReport::details(rounds, out));
         parts

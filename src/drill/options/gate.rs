@@ -17,10 +17,7 @@ pub(crate) struct Gate {
 impl Gate {
     pub(crate) fn apply(&self, mut report: RoundReport) -> RoundReport {
         if self.skips(&report) {
-            // In JSON, a skipped round has no reasons.
-            let mut parts = std::mem::take(&mut report.reasons);
-            parts.extend(report.hint);
-            return RoundReport { result: RoundResult::Skipped, hint: Some(parts.join("; ")), ..report };
+            return report.skip();
         }
         if !self.allows_offline && has_passed_with_long_lease(&report) {
             report = report.with_outcome(Outcome::LongLease);

@@ -81,8 +81,8 @@ pub(crate) struct Options {
     pub(crate) service: Option<Service>,
     /// The shell command of `--setup`.
     pub(crate) setup: Option<String>,
-    /// How many rounds run at the same time.
-    pub(crate) jobs: usize,
+    /// How many rounds run at the same time. `None` lets drill choose, which needs private labs.
+    pub(crate) jobs: Option<usize>,
     /// Whether the client runs in the drill's only target, rather than in playdead's own namespace.
     pub(crate) is_inside: bool,
     /// `None` detects the type of the client in the first round.
@@ -103,6 +103,10 @@ impl Options {
         joined(self.request.peers.iter().map(|peer| &peer.text), " ")
     }
 
+    pub(super) fn may_have_several_jobs(&self) -> bool {
+        self.jobs != Some(1)
+    }
+
     /// Validates the options without resolving any names.
     pub(crate) fn check(&self) -> Result<(), String> {
         // With `--etcd`, each of these is the default of the other, so the user may have given either.
@@ -115,7 +119,7 @@ impl Options {
         if self.is_inside && self.selectors.len() != 1 {
             return Err(Inside::NEEDS_ONE_TARGET.into());
         }
-        if self.jobs > 1 && !matches!(self.request.scope, Some(ProgramScope::Command(_))) {
+        if self.jobs > Some(1) && !matches!(self.request.scope, Some(ProgramScope::Command(_))) {
             return Err("--jobs gives each round its own `--scope command`, so it cannot use another scope".into());
         }
         if self.command.is_none() && matches!(self.request.scope, Some(ProgramScope::Command(_))) {

@@ -16,7 +16,7 @@ pub(super) use self::report::PeerReport;
 use self::round::{Shared, resolve_roles};
 pub(crate) use self::server::ServerDrill;
 use crate::drill::service::Setup;
-use crate::drill::stage::{Stage, StepEnd};
+use crate::drill::stage::{Job, Jobs, Stage, Step, StepEnd};
 use crate::recorded_run::{DryRun, DryRunStep, Writes};
 
 pub(crate) struct PeerDrill {
@@ -51,22 +51,34 @@ impl PeerDrill {
 
     pub(super) fn run(&self, stage: &Stage) {
         let shared = &Shared::default();
-        schedule(stage, self.rounds(), |round, _| {
-            let step = round.number.to_string();
-            stage.run_step(&self.setup, &round.describe(), step, |context| round.run(context, shared, None))
+        let rounds = self.rounds();
+        let run = |job: Job, round: &Round, step: &Step| {
+            job.run_step(&self.setup, step, |context| round.run(context, shared, None))
+        };
+        Jobs::run(stage, self.setup.options.jobs.into(), with_faults(&rounds), |jobs, pass| {
+            run_pass(jobs, &rounds[0], pass, run);
         });
         stage.keep_work_files(&self.setup, None);
     }
 }
 
-/// Runs the round without a fault, and then `--jobs` of the others at a time. `run` also gets the job's number.
-fn schedule(stage: &Stage, mut rounds: Vec<Round>, run: impl Fn(&Round, usize) -> StepEnd + Sync) {
-    let jobs = rounds[0].options.jobs;
-    let with_faults = rounds.split_off(1);
-    for batch in [rounds, with_faults] {
-        stage.schedule(jobs, batch, |round, job| {
-            stage.add(run(&round, job));
-            Ok(())
-        });
+/// The rounds after the first, each with its number.
+fn with_faults<'a>(rounds: &'a [Round<'a>]) -> Vec<(usize, &'a Round<'a>)> {
+    rounds[1..].iter().map(|round| (round.number, round)).collect()
+}
+
+/// The first pass begins with the round without a fault.
+fn run_pass(
+    jobs: &Jobs,
+    without_fault: &Round,
+    rounds: &[(usize, &Round)],
+    run: impl Fn(Job, &Round, &Step) -> StepEnd + Sync,
+) {
+    let run_round = |job: Job, number, round: &Round| {
+        job.run_turns(number, round.name(), &round.describe(), |step| run(job, round, step));
+    };
+    if !jobs.is_second_pass {
+        run_round(jobs.first(), without_fault.number, without_fault);
     }
+    jobs.schedule(rounds, run_round);
 }

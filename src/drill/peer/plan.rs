@@ -30,7 +30,7 @@ pub(crate) struct Round<'a> {
 impl PeerOptions {
     /// Validates all options without resolving any names.
     pub(crate) fn check(&self, options: &Options, cluster: &Cluster) -> Result<(), String> {
-        if options.jobs > 1 && options.service.is_some() {
+        if options.jobs > Some(1) && options.service.is_some() {
             return Err("--jobs cannot be used with --request, because all rounds would call the same service".into());
         }
         options.check()?;
@@ -109,7 +109,9 @@ impl Round<'_> {
 
     fn fault(&self, kind: Kind) -> FaultRequest {
         match self.kind {
-            Some(round) if self.options.jobs > 1 => self.options.with_name_suffix(round.name()).fault(kind),
+            Some(round) if self.options.may_have_several_jobs() => {
+                self.options.with_name_suffix(round.name()).fault(kind)
+            }
             _ => self.options.fault(kind),
         }
     }

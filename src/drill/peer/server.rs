@@ -8,10 +8,10 @@ use anyhow::Result;
 
 use super::plan::{PeerOptions, Round};
 use super::round::Shared;
-use super::schedule;
+use super::{run_pass, with_faults};
 use crate::drill::options::{DrillKind, Options};
 use crate::drill::service::{Launch, Log, Server, ServerDown, ServerOptions, Setup};
-use crate::drill::stage::{RoundContext, Stage, StepEnd};
+use crate::drill::stage::{Job, Jobs, RoundContext, Stage, Step, StepEnd};
 use crate::linux::thread::lock;
 use crate::record::outcome::server_down;
 use crate::record::{Event, RoundReport, RoundResult};
@@ -23,7 +23,8 @@ pub(crate) struct ServerDrill {
     pub(crate) server: ServerOptions,
 }
 
-struct Job {
+/// What a job keeps between its rounds.
+struct ServerLab {
     server: Server,
     setup: Setup,
     /// The step in which its server has started. It names the server's log.
@@ -37,56 +38,58 @@ impl ServerDrill {
 
     pub(in crate::drill) fn run(&self, stage: &Stage) {
         let shared = &Shared::default();
-        let jobs: Vec<_> = self.rounds().iter().map(|_| Mutex::new(None)).collect();
-        schedule(stage, self.rounds(), |round, number| {
-            let step = round.number.to_string();
-            let end = self.run_round(stage, round, shared, &mut lock(&jobs[number - 1]), number);
-            end.unwrap_or_else(|error| StepEnd { step, error: Some(error), ..StepEnd::default() })
-        });
+        let rounds = self.rounds();
+        Jobs::run(stage, self.options.jobs.into(), with_faults(&rounds), |jobs, pass| {
+            let labs: Vec<_> = pass.iter().map(|_| Mutex::new(None)).collect();
+            run_pass(jobs, &rounds[0], pass, |job, round, step| {
+                let end = self.run_round(job, round, step, shared, &mut lock(&labs[job.number - 1]));
+                end.unwrap_or_else(|error| step.end_with(error))
+            });
 
-        for (number, job) in (1..).zip(jobs) {
-            if let Some(job) = lock(&job).take() {
-                job.finish(stage, &format!("job{number}"));
+            for (number, lab) in (1..).zip(labs) {
+                if let Some(lab) = lock(&lab).take() {
+                    lab.finish(stage, &jobs.directory(&format!("job{number}")));
+                }
             }
-        }
+        });
     }
 
-    /// Fails only if it cannot create the job.
+    /// Fails only if it cannot create the lab.
     fn run_round(
         &self,
-        stage: &Stage,
+        job: Job,
         round: &Round,
+        step: &Step,
         shared: &Shared,
-        slot: &mut Option<Job>,
-        number: usize,
+        slot: &mut Option<ServerLab>,
     ) -> Result<StepEnd> {
-        let step = round.number.to_string();
-        let mut job = slot.take().map_or_else(|| self.create_job(stage, number, &step), Ok)?;
+        let stage = job.jobs.stage;
+        let mut lab = slot.take().map_or_else(|| self.create_lab(stage, job.number, &step.id), Ok)?;
 
         let mut has_passed = false;
-        let end = stage.run_step(&job.setup, &round.describe(), step, |context| {
-            let report = run_on_server(round, context, shared, &mut job.server)?;
+        let end = job.run_step(&lab.setup, step, |context| {
+            let report = run_on_server(round, context, shared, &mut lab.server)?;
             has_passed = matches!(report.result, RoundResult::Passed | RoundResult::Skipped);
             Ok(report)
         });
         if has_passed {
-            *slot = Some(job);
+            *slot = Some(lab);
         } else {
-            job.finish(stage, round.name());
+            lab.finish(stage, &job.jobs.directory(round.name()));
         }
         Ok(end)
     }
 
-    fn create_job(&self, stage: &Stage, number: usize, step: &str) -> Result<Job> {
+    fn create_lab(&self, stage: &Stage, number: usize, step: &str) -> Result<ServerLab> {
         let setup = self.server.create_lab(self.options.clone(), &self.launch, 0, number)?;
         setup.work.create(stage.guard, &setup.privilege)?;
         let log = Log::of_pair()?.for_copy("server")?;
         let server = Server::prepare(&self.server, &setup, setup.work.value(), stage.guard, log)?;
-        Ok(Job { server, setup, first_step: step.to_owned() })
+        Ok(ServerLab { server, setup, first_step: step.to_owned() })
     }
 }
 
-impl Job {
+impl ServerLab {
     /// Saves the server's log, and the service's files in `directory` of the record.
     fn finish(self, stage: &Stage, directory: &str) {
         stage.record.output(&format!("server-{}", self.first_step), &self.server.log().transcript);

@@ -21,7 +21,6 @@ use crate::cleanup::guard::Guard;
 use crate::drill::evidence::Observed;
 use crate::drill::lab::Relay;
 use crate::drill::options::{Judge, Options};
-use crate::linux::process::usage::Usage;
 use crate::linux::thread::lock;
 use crate::ops::{Inside, ObserverHandle};
 
@@ -33,7 +32,6 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(40);
 /// With many sockets or processes, the pause after a sample is this many times as long as the sample.
 const SAMPLE_PAUSE_FACTOR: u32 = 4;
 const MAX_SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
-const RESOURCE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Client {
     /// The number of the current run's operation in the trace, if each run of the command is one.
@@ -62,8 +60,6 @@ pub(crate) struct Client {
     /// `None` after the round without a fault of `--etcd`.
     pub(crate) startup: Option<Startup>,
     next_sample: Instant,
-    /// `None` without `--etcd`.
-    next_resource_reading: Option<Instant>,
     /// Whether to sample as often as possible, to measure the short connections of a command.
     pub(crate) samples_densely: bool,
     /// The last line of the process that ended last.
@@ -119,7 +115,6 @@ impl Client {
             may_exit: false,
             startup: Some(Startup { judge }),
             next_sample: start,
-            next_resource_reading: setup.etcd.is_some().then_some(start),
             samples_densely: false,
             last_line: None,
         })
@@ -188,10 +183,8 @@ impl Client {
             self.poll_watched_service()?;
             self.sample()?;
         }
-        if self.next_resource_reading.is_some_and(|next| Instant::now() >= next) {
-            let usage = Usage::of(&self.launcher.observer.processes()?);
-            self.log().resources.add(self.now(), usage);
-            self.next_resource_reading = Some(Instant::now() + RESOURCE_INTERVAL);
+        if let Some(usage) = self.launcher.read_usage()? {
+            lock(&self.log).resources.add(self.start.elapsed(), usage.clone());
         }
 
         let now = self.now();

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use super::container::OPTIONS_VARIABLE;
+use super::footprint::{Footprint, WatchedCommand};
 use super::log::{Log, Printed, message};
 use super::output;
 use super::setup::Setup;
@@ -29,10 +30,12 @@ use crate::linux::container::launch::is_pointer_to_help;
 use crate::linux::netns::NetNs;
 use crate::linux::process::privilege::Privilege;
 use crate::linux::process::pty;
+use crate::linux::process::usage::Usage;
 use crate::linux::thread::{lock, start};
 use crate::ops::ObserverHandle;
 
 const SETUP_POLL_INTERVAL: Duration = Duration::from_millis(40);
+const USAGE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Launcher {
     /// Has the environment and the directory of every command.
@@ -52,6 +55,9 @@ pub(crate) struct Launcher {
     pub(crate) tls_variables: Arc<Mutex<TlsVariables>>,
     /// The value of [`OPTIONS_VARIABLE`] for each party.
     pub(crate) container_options: BTreeMap<Party, String>,
+    pub(crate) footprint: Arc<Footprint>,
+    /// The last reading of the observed processes, with its time. `None` in a drill of a peer.
+    pub(crate) usage: Option<(Instant, Usage)>,
 }
 
 /// Whose traffic a command causes.
@@ -69,6 +75,8 @@ pub(crate) struct Process {
     reader: JoinHandle<()>,
     stop_reading: Arc<AtomicBool>,
     printed: Arc<Mutex<Printed>>,
+    /// Dropped after the job.
+    _watched: Option<WatchedCommand>,
 }
 
 /// One run of a check or a request command.
@@ -94,7 +102,25 @@ impl Launcher {
             observes_checks: false,
             tls_variables: Arc::default(),
             container_options: BTreeMap::new(),
+            footprint: Arc::clone(&setup.footprint),
+            usage: (setup.etcd.is_some() || setup.lab.is_some()).then(|| (Instant::now(), Usage::default())),
         }
+    }
+
+    /// Reads what the observed processes use, and adds that to the footprint. `None` unless a reading is due.
+    pub(crate) fn read_usage(&mut self) -> Result<Option<&Usage>> {
+        let Some((time, latest)) = &mut self.usage else { return Ok(None) };
+        if time.elapsed() < USAGE_INTERVAL {
+            return Ok(None);
+        }
+        let pids = self.observer.processes()?;
+        let usage = Usage::of(&pids);
+        // The threads of a service that was already running have waited before the drill too.
+        let starved = usage.starved_since(latest, time.elapsed());
+        self.footprint.add_reading(&pids, if latest.threads() == 0 { Duration::ZERO } else { starved });
+        *time = Instant::now();
+        *latest = usage;
+        Ok(Some(latest))
     }
 
     /// Runs the command of `--setup` as a check.
@@ -164,12 +190,16 @@ impl Launcher {
             fchown(&terminal, Some(user.uid.as_raw()), None)?;
             fchown(&pipe, Some(user.uid.as_raw()), None)?;
         }
+        let mut watched = None;
         let job = Job::start_step(script, &self.guard, |shell| {
             self.privilege.apply(shell.stdout(terminal).stderr(pipe));
             let child = match &self.namespace {
                 Some(ns) => {
                     lab::unset_proxies_in(ns, shell);
-                    ns.run_with_etc(|| shell.spawn())?
+                    ns.run_with_etc(|| {
+                        watched = self.footprint.watch_command();
+                        shell.spawn()
+                    })?
                 }
                 None => shell.spawn(),
             }?;
@@ -195,7 +225,8 @@ impl Launcher {
             lock(&lines).add(&patterns, stream, line);
             on_line(stream, line, is_complete);
         };
-        Ok(Process { job, reader: start(move || output::read(stdout, stderr, &stop, on_line))?, stop_reading, printed })
+        let reader = start(move || output::read(stdout, stderr, &stop, on_line))?;
+        Ok(Process { job, reader, stop_reading, printed, _watched: watched })
     }
 }
 

@@ -108,7 +108,7 @@ impl ServerOptions {
         env.insert("PLAYDEAD_SERVER".into(), host.address.to_string());
         env.insert(JOB_VARIABLE.into(), job.to_string());
         env.extend(no_proxy_variables(&lab.addresses_and_names()));
-        Ok(Setup { lab: Some(lab), ..setup })
+        Ok(setup.in_lab(lab))
     }
 }
 
@@ -126,6 +126,7 @@ impl Server {
         let executor = Executor::direct(Arc::clone(&of_service.executor.cluster));
         let mut setup =
             Setup { lab: Some(lab), ..Setup::new(of_service.options.clone(), executor, options.launch.clone())? };
+        setup.footprint = Arc::clone(&of_service.footprint);
         let own = std::mem::replace(&mut setup.template.env, of_service.template.env.clone());
         setup.template.env.extend(own);
         setup.template.env.extend([(SHARED_VARIABLE.into(), shared), ("HOSTNAME".into(), host.name.clone())]);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 
 use super::container::{ContainerService, SHARED_VARIABLE};
+use super::footprint::Footprint;
 use crate::cleanup::guard::Script;
 use crate::cleanup::work::WorkDirectory;
 use crate::drill::lab::{Etcd, LabHost, PrivateLab};
@@ -41,6 +42,7 @@ pub(crate) struct Setup {
     pub(crate) work: WorkDirectory,
     /// A script without a command, for the client, its requests and its checks.
     pub(crate) template: Script,
+    pub(crate) footprint: Arc<Footprint>,
 }
 
 impl Setup {
@@ -56,7 +58,17 @@ impl Setup {
         let env = BTreeMap::from([(WorkDirectory::VARIABLE.into(), work.value()), ("PAGER".into(), "cat".into())]);
         let directory = std::env::current_dir().context("cannot read the working directory")?;
         let template = Script { command: String::new(), env, directory, via: None, as_caller: false };
-        Ok(Self { options, executor, etcd: None, lab: None, privilege, container, work, template })
+        Ok(Self {
+            options,
+            executor,
+            etcd: None,
+            lab: None,
+            privilege,
+            container,
+            work,
+            template,
+            footprint: Arc::default(),
+        })
     }
 
     /// Makes the members the peers. `job` differs between the setups that are in use at the same time.
@@ -70,12 +82,21 @@ impl Setup {
 
         self.template.env.extend(etcd.environment());
         self.template.env.insert(JOB_VARIABLE.into(), job.to_string());
-        self.lab = etcd.lab().cloned();
+        if let Some(lab) = etcd.lab() {
+            self = self.in_lab(Arc::clone(lab));
+        }
         if let [first, _second, ..] = etcd.lab().map_or(&[][..], |lab| &lab.hosts) {
             // The start script is the same for one copy and for two.
             self.template.env.extend(copy_variables(first, self.work.value(), self.work.value()));
         }
         Ok(Self { etcd: Some(Arc::clone(etcd)), ..self })
+    }
+
+    pub(super) fn in_lab(mut self, lab: Arc<PrivateLab>) -> Self {
+        if self.options.may_have_several_jobs() {
+            self.footprint = Arc::new(Footprint::watching_files(self.work.is_for_containers));
+        }
+        Self { lab: Some(lab), ..self }
     }
 
     pub(crate) fn prepare(

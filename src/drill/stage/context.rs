@@ -1,10 +1,10 @@
 //! What one round works with. Rounds can run at the same time, so each has its own faults and its own step.
 
-use std::sync::atomic::AtomicBool;
-
 use anyhow::Result;
 use serde::Serialize;
 
+use super::jobs::Job;
+use super::results::Noticed;
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::Guard;
 use crate::drill::options::{Judge, Options, scope_of_current_thread};
@@ -20,6 +20,7 @@ use crate::recorded_run::faults::Faults;
 const SAVE_RECORDINGS: &str = "PLAYDEAD_TEST_RECORDINGS";
 
 pub(crate) struct RoundContext<'a> {
+    pub(crate) job: Job<'a>,
     pub(crate) setup: &'a Setup,
     /// Adds events to `step`.
     pub(crate) record: &'a Record,
@@ -29,14 +30,6 @@ pub(crate) struct RoundContext<'a> {
     pub(crate) noticed: &'a Noticed,
     /// The number of the round's step in the record.
     pub(crate) step: String,
-}
-
-/// What any round of the drill has noticed so far.
-#[derive(Default)]
-pub(crate) struct Noticed {
-    /// Set once a program that outlives the rounds has counted as part of the client.
-    pub(crate) has_followed: AtomicBool,
-    pub(super) is_overloaded: AtomicBool,
 }
 
 impl RoundContext<'_> {

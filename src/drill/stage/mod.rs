@@ -5,14 +5,18 @@
 mod accepted;
 mod advice;
 mod baseline;
+mod capacity;
 mod context;
 mod details;
 mod diagnosis;
 mod execution;
 mod follow;
-mod schedule;
+mod jobs;
+mod results;
+mod review;
 mod server;
 mod steps;
+mod turns;
 
 pub(super) use self::accepted::describe_accepted;
 pub(super) use self::baseline::Baseline;
@@ -20,5 +24,6 @@ pub(super) use self::context::RoundContext;
 pub(super) use self::details::{indented, sections};
 pub(super) use self::diagnosis::Symptoms;
 pub(super) use self::execution::{Execution, MAX_STARTS, is_overdue};
-pub(super) use self::schedule::{Stage, StepEnd, step_id};
+pub(super) use self::jobs::{Job, Jobs, Wanted};
+pub(super) use self::results::{Stage, Step, StepEnd};
 pub(super) use self::steps::Steps;

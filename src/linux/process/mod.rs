@@ -1,5 +1,6 @@
 //! Reads processes from `/proc`. A process that has exited or may not be inspected gives empty results.
 
+pub(crate) mod allowance;
 pub mod autogroup;
 pub(crate) mod caller;
 pub mod cgroup;

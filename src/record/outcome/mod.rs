@@ -4,6 +4,7 @@ mod conclusion;
 mod wording;
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use derive_more::Display;
@@ -11,7 +12,8 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_with::SerializeDisplay;
 
 pub(crate) use self::conclusion::{
-    Conclusion, NO_CONNECTION, failed, nonzero_seconds, passed, seconds, server_down, untested, untested_by_client,
+    Conclusion, NO_CONNECTION, TWO_LEADERS, failed, nonzero_seconds, passed, seconds, server_down, untested,
+    untested_by_client,
 };
 use super::RoundResult;
 
@@ -30,6 +32,8 @@ pub(crate) enum Outcome {
     Restarted {
         is_start: bool,
     },
+    /// The service works after this many brief failures.
+    Endured(usize),
 
     Exited {
         when: Moment,
@@ -57,6 +61,11 @@ pub(crate) enum Outcome {
     /// The service broke between an earlier round and this round's failure.
     LateDamage {
         round: &'static str,
+        damage: String,
+    },
+    /// The service broke in or after the last of these brief failures.
+    WornOut {
+        failures: Vec<&'static str>,
         damage: String,
     },
 
@@ -98,6 +107,12 @@ pub(crate) enum Outcome {
     CheckNotRun(CheckKind),
     /// For how long drill itself was paused.
     Paused(Duration),
+    /// For how long the service has waited for a core.
+    Starved(Duration),
+    /// Two jobs have written this file.
+    SharedFile(PathBuf),
+    /// A member of the private cluster has exited unasked, or its disk is full.
+    BrokenLab(String),
 
     // These rounds have not reached their failure.
     Unavailable(String),

@@ -18,7 +18,7 @@ const OWN_CLOCK: &str = "time the lease locally; if it cannot be renewed, releas
 
 impl Outcome {
     #[expect(clippy::too_many_lines, reason = "a table with one arm for each outcome")]
-    pub(in crate::record) fn conclude(&self, victims: &str) -> Conclusion {
+    pub(crate) fn conclude(&self, victims: &str) -> Conclusion {
         match self {
             Self::OfPair(conclusion) => conclusion.clone(),
             Self::Worked => passed(""),
@@ -49,6 +49,10 @@ impl Outcome {
             Self::NotRecovered { lapse, limit, cause } => {
                 failed("not-recovered", "did not recover in time").reason(lapse_reason(lapse, *limit)).hint(cause_hint(cause))
             }
+            Self::Endured(count) => passed(format!("works after {count} brief failures")),
+            Self::WornOut { failures, damage } => failed("worn-out", format!("broke after {}", failures.last().unwrap_or(&"")))
+                .reason(format!("one run of the service went through {}; then {damage}", failures.join(", ")))
+                .hint("if that failure's own round passes, the damage builds up; --jobs 1 runs all rounds on one run"),
             Self::LateDamage { round, damage } => failed("late-damage", format!("broke after {round}"))
                 .reason(format!("between {round} and this round's fault, {damage}"))
                 .hint("the damage appeared late; to see it in the round that caused it, increase --settle"),
@@ -112,6 +116,15 @@ impl Outcome {
             Self::Paused(time) => untested("paused", "drill itself was paused")
                 .reason(format!("drill itself was paused for {}, which could have decided this round", seconds(*time)))
                 .hint("drill was stopped or the machine is overloaded; repeat the round with --kinds"),
+            Self::Starved(time) => untested("starved", "the service was starved of CPU")
+                .reason(format!("the service waited {} for a core, which could have decided this round", seconds(*time)))
+                .hint("the machine is overloaded; repeat the round with --kinds"),
+            Self::SharedFile(path) => untested("shared-file", "jobs shared a file")
+                .reason(format!("two jobs wrote {}, so one copy could have answered for another", path.display()))
+                .hint("move the file into $PLAYDEAD_WORK, or use --jobs 1"),
+            Self::BrokenLab(damage) => untested("etcd-unhealthy", "the private cluster broke")
+                .reason(damage)
+                .hint("check the free memory and disk space, and repeat the round with --kinds"),
 
             Self::Unavailable(reason) => untested("unavailable", "not possible with this cluster").reason(reason),
             Self::LeaderIsLocal(leader) => untested("leader-is-local", "the leader is on this host")

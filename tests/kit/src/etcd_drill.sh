@@ -5,8 +5,11 @@ source "$TESTS/kit/src/cluster.sh"
 
 install -m 755 "$TESTS"/../examples/agent/*.* "$TESTS/etcd/drills/variants.py" .
 
-# drill CODE ARGUMENT...: the proxy does not exist, so a command that uses it fails.
-drill() {
+# drill CODE ARGUMENT...: other tests run beside this one, so it has one job unless the arguments ask for more.
+drill() { drill_by_default "$1" --jobs 1 "${@:2}"; }
+
+# The proxy does not exist, so a command that uses it fails.
+drill_by_default() {
   local code=0
   http_proxy=http://127.0.0.1:9 https_proxy=http://127.0.0.1:9 \
     playdead drill --json "${@:2}" >drill.json 2>drill.log || code=$?

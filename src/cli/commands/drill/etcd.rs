@@ -18,7 +18,7 @@ use crate::cli::{child, privileges};
 use crate::cluster::{Cluster, TlsFiles};
 use crate::drill::{
     ContainerCommand, DRILL_NAME, Drill, EngineName, Etcd, EtcdDrill, EtcdOptions, Labs, LeadersDrill, Options,
-    PairOptions, RequestNamespace, check_space_for_labs, service_node,
+    PairOptions, PrivateLabs, RequestNamespace, check_space_for_labs, service_node,
 };
 use crate::error::Usage;
 use crate::fault::ProgramScope;
@@ -43,6 +43,8 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut options: Options,
     let conditions = args.lab_conditions();
     if source == Source::PrivateLab {
         options.selectors.push(TargetSelector::Node(service_node(args.copy_hosts())));
+    } else {
+        options.jobs.get_or_insert(1);
     }
     place_service(&mut options)?;
     let etcd = EtcdOptions { plans, always: args.always.clone(), when_alone: args.when_alone.clone() };
@@ -59,18 +61,19 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut options: Options,
     {
         return Ok(code);
     }
-    let launch = launch(privilege, container)?;
+    let launch = launch(privilege, container.clone())?;
 
     // A signal must not end this process before it has removed the lab.
     let cancel = cancel_on_signals()?;
-    let mut version = None;
+    let mut labs = None;
     if source == Source::PrivateLab {
-        prepare_for_labs(args);
-        version = conditions.etcd_version()?;
-        check_space_for_labs(options.jobs.min(etcd.plans.len().max(pair_rounds.len())))?;
+        prepare_for_labs(args, &mut options, &[&container]);
+        let version = conditions.etcd_version()?;
+        check_space_for_labs(options.jobs.unwrap_or(1).min(etcd.plans.len().max(pair_rounds.len())))?;
+        labs = Some(PrivateLabs { conditions: conditions.clone(), copies: args.copy_hosts(), version });
     }
     let with_one_copy =
-        EtcdDrill::new(options, etcd, &launch, version, |options| connect(selection, args, options, source))?;
+        EtcdDrill::new(options, etcd, launch.clone(), labs, |options| connect(selection, args, options, source))?;
     let drill = match pair {
         Some(pair) => {
             let options = with_one_copy.options.clone();
@@ -133,7 +136,7 @@ fn choose_source<'a>(selection: &Selection, args: &'a DrillArgs, options: &Optio
             "--leads runs its copies in a private cluster, so it cannot be used with a URL or --nodes".into(),
         ));
     }
-    if source != Source::PrivateLab && options.jobs > 1 {
+    if source != Source::PrivateLab && options.jobs > Some(1) {
         return Err(Usage(
             "--jobs needs a private cluster for each job, so it cannot be used with a URL or --nodes".into(),
         ));

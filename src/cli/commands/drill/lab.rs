@@ -55,10 +55,22 @@ pub(super) fn launch(privilege: Privilege, container: Option<ContainerCommand>) 
     Ok(Launch { container: Some(container.connect(privilege.user())?), privilege })
 }
 
-/// Removes the labs of killed drills, and warns of what the new ones share.
-pub(super) fn prepare_for_labs(args: &DrillArgs) {
-    if args.jobs() > 1 && !args.own_server.forward.is_empty() {
-        out::note("all jobs share the servers of --forward; use $PLAYDEAD_JOB to give each its own database");
-    }
+/// Removes the labs of killed drills. Settles on one job if the options show that several would share something.
+pub(super) fn prepare_for_labs(args: &DrillArgs, options: &mut Options, containers: &[&Option<ContainerCommand>]) {
     out::notes(&lab::remove_abandoned(WorkDirectory::of_command));
+
+    let mut obstacle = containers.iter().copied().flatten().find_map(ContainerCommand::obstacle_to_jobs);
+    if !args.own_server.forward.is_empty() {
+        let advice = "use $PLAYDEAD_JOB to give each its own database";
+        if options.jobs > Some(1) {
+            out::note(&format!("all jobs share the servers of --forward; {advice}"));
+        }
+        obstacle = Some(format!("jobs would share the servers of --forward; with --jobs, {advice}"));
+    }
+    if options.jobs.is_none()
+        && let Some(obstacle) = obstacle
+    {
+        out::note(&format!("running 1 job, because {obstacle}"));
+        options.jobs = Some(1);
+    }
 }

@@ -70,9 +70,14 @@ fn progress(mut etcd: Option<EtcdProgress>) -> impl FnMut(&Stamped) + Send {
             Event::Begin { text, .. } => {
                 let step = step.as_deref().unwrap_or_default();
                 *round = match &mut etcd {
-                    Some(etcd) => etcd.begin(step, text),
+                    Some(etcd) => etcd.begin(text),
                     None => format!("[{step}/{count}] {text}"),
                 };
+            }
+            Event::Jobs { count } => {
+                if let Some(etcd) = &mut etcd {
+                    etcd.jobs = *count;
+                }
             }
             Event::Phase { text } if bar.is_hidden() => out::error(&format!("{round}: {text}")),
             Event::Phase { text } => {

@@ -26,7 +26,8 @@ pub(super) fn peer_options(args: &DrillArgs) -> Result<PeerOptions> {
     })
 }
 
-pub(super) fn run(selection: &Selection, args: &DrillArgs, options: Options, json: bool) -> Result<ExitCode> {
+pub(super) fn run(selection: &Selection, args: &DrillArgs, mut options: Options, json: bool) -> Result<ExitCode> {
+    options.jobs.get_or_insert(1);
     let peer = peer_options(args)?;
     peer.check(&options, &selection.cluster).map_err(Usage)?;
     let privilege = child::privilege(args.user.as_deref(), args.privileged)?;
@@ -39,7 +40,7 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, options: Options, jso
         let serial_only =
             || Usage("--jobs needs the fault in the network namespace where COMMAND runs; add --inside".into());
         child::check_scope_target(cluster, options.request.scope.as_ref(), &options.selectors)
-            .map_err(|error| if options.jobs > 1 { serial_only() } else { error })?;
+            .map_err(|error| if options.jobs > Some(1) { serial_only() } else { error })?;
     }
     let has_roles = !ops::roles(cluster, &options.request, &options.selectors).is_empty();
     let credentials = Credentials { of_nodes: has_roles, of_etcd_urls: options.request.is_live() };

@@ -45,6 +45,8 @@ pub(super) fn run(
         (service_container, server_container) = (None, None);
     } else if let Some(code) = repeat_as_root("--server", "a private lab")? {
         return Ok(code);
+    } else {
+        prepare_for_labs(args, &mut options, &[&service_container, &server_container]);
     }
     let server = ServerOptions {
         command: command.to_owned(),
@@ -63,7 +65,6 @@ pub(super) fn run(
 
     // A signal must not end this process before it has removed the lab.
     let cancel = cancel_on_signals()?;
-    prepare_for_labs(args);
     run_and_report(drill, args, &cancel, json)
 }
 

@@ -4,11 +4,13 @@
 //! `warm_up` waits for a steady cluster and a working service, `turn` records one failure, and `steps` acts on the
 //! members. `history` has the steps on etcd's data, and `starts` those that restart the service.
 //! `missed_write` keeps a request waiting through the heal, and `watches` finds where the service watches.
+//! `series` is the round `in-a-row`.
 
 mod baseline;
 mod checks;
 mod history;
 mod missed_write;
+mod series;
 mod starts;
 mod steps;
 mod turn;
@@ -47,8 +49,9 @@ pub(crate) struct EtcdRounds<'a> {
 }
 
 struct State<'a> {
-    /// They have only the rounds of this job.
     options: &'a EtcdOptions,
+    /// The rounds of this job.
+    plans: Vec<&'static Plan>,
     etcd: &'a Etcd,
     health: &'a HealthLog,
     census: &'a CensusLog,
@@ -140,6 +143,7 @@ impl<'a> EtcdRounds<'a> {
     pub(crate) fn new(options: &'a EtcdOptions, etcd: &'a Etcd, health: &'a HealthLog, census: &'a CensusLog) -> Self {
         let state = State {
             options,
+            plans: Vec::new(),
             etcd,
             health,
             census,
@@ -160,6 +164,11 @@ impl<'a> EtcdRounds<'a> {
             turns: Turns::default(),
         };
         Self { client: None, state }
+    }
+
+    /// Call this before the first round with a fault.
+    pub(crate) fn assign(&mut self, plans: Vec<&'static Plan>) {
+        self.state.plans = plans;
     }
 
     /// Runs one turn. The round without a fault has no plan, and must run first.
@@ -190,7 +199,10 @@ impl Turn<'_, '_> {
     fn run(mut self) -> Result<RoundReport> {
         let report = RoundReport { kind: self.plan.name, ..self.run_and_record()? };
         // The service may have failed because the cluster broke, and there may be no later round to notice that.
-        if self.execution.options.gate.waives(&report) && self.wait_for_steady_cluster_after(Instant::now())?.is_none()
+        let is_blamed = report.is_due_to_client || self.execution.options.gate.waives(&report);
+        if is_blamed
+            && self.state.etcd.find_damage().is_none()
+            && self.wait_for_steady_cluster_after(Instant::now())?.is_none()
         {
             return Ok(report.with_outcome(Outcome::Unhealthy(self.state.health.summary())));
         }
@@ -203,6 +215,9 @@ impl Turn<'_, '_> {
         }
         if let Err(obstacle) = self.state.etcd.check_needs(self.plan) {
             return Ok(RoundReport::default().with_outcome(Outcome::Unavailable(format!("{obstacle:#}"))));
+        }
+        if let Some(damage) = self.state.etcd.find_damage() {
+            return Ok(RoundReport::default().with_outcome(Outcome::BrokenLab(damage)));
         }
         if let Condition::Lost(outcome) = &self.state.service {
             return Ok(RoundReport::default().with_outcome(*outcome.clone()));
@@ -251,7 +266,8 @@ impl Turn<'_, '_> {
             self.execution.marks.clear();
             let old = self.execution.client.start_new_log()?;
             self.state.usage.remember(self.state.etcd, &old);
-            match self.attempt() {
+            let result = if self.plan.is_series() { self.run_series() } else { self.attempt() };
+            match result {
                 Ok(report) => return Ok(report),
                 Err(Stop::Outcome(outcome)) => return Ok(RoundReport::default().with_outcome(*outcome)),
                 Err(Stop::Error(error)) => return Err(error),

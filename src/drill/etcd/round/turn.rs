@@ -217,7 +217,7 @@ impl Turn<'_, '_> {
 
     /// Whether drill stops the service next.
     fn is_last_turn_of_this_run(&self) -> bool {
-        let plans = self.state.options.plans.iter();
+        let plans = self.state.plans.iter();
         let mut later = plans.skip_while(|plan| plan.name != self.plan.name).skip(1);
         let next =
             later.find(|plan| self.state.etcd.check_needs(plan).is_ok() && self.state.etcd.left_out(plan).is_none());

@@ -137,7 +137,7 @@ impl Turn<'_, '_> {
     }
 
     /// Returns whether the service has all its watches and keys again.
-    fn wait_for_counts(&mut self, timeout: Duration) -> Result<bool> {
+    pub(super) fn wait_for_counts(&mut self, timeout: Duration) -> Result<bool> {
         let State { census, counts: Some(expected), .. } = *self.state else { return Ok(true) };
         let deadline = self.execution.client.now() + timeout;
         let mut is_complete = self.execution.options.limits.allows_offline;
@@ -152,13 +152,19 @@ impl Turn<'_, '_> {
 
     /// Reports a failure of `--always` since the previous round, or an exit after `since`.
     pub(super) fn require_no_late_damage(&mut self, since: Duration) -> Result<(), Stop> {
+        match self.find_late_damage(since) {
+            Some(damage) => Err(Outcome::LateDamage { round: self.state.previous, damage }.into()),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn find_late_damage(&mut self, since: Duration) -> Option<String> {
         let exit = exit(&self.log(), since);
-        let damage = match (exit, self.judge_always(None).failed) {
-            (Some(exit), _) if !self.execution.options.limits.allows_restart => format!("the service {exit}"),
-            (_, Some(FailedCheck { check, message, .. })) => format!("{} failed: {message}", check.option()),
-            _ => return Ok(()),
-        };
-        Err(Outcome::LateDamage { round: self.state.previous, damage }.into())
+        match (exit, self.judge_always(None).failed) {
+            (Some(exit), _) if !self.execution.options.limits.allows_restart => Some(format!("the service {exit}")),
+            (_, Some(FailedCheck { check, message, .. })) => Some(format!("{} failed: {message}", check.option())),
+            _ => None,
+        }
     }
 
     pub(super) fn last_error(&self) -> String {
@@ -284,7 +290,7 @@ impl Turn<'_, '_> {
 }
 
 /// The fewest members whose loss leaves `survivor` without a quorum.
-fn majority_without(mut members: Vec<String>, survivor: &str) -> Vec<String> {
+pub(super) fn majority_without(mut members: Vec<String>, survivor: &str) -> Vec<String> {
     let count = members.len().div_ceil(2);
     members.retain(|member| member != survivor);
     members.truncate(count);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::recording::{NotReady, PairRecording};
 use crate::drill::leaders::plan::{Coordinator, Demand, Step};
 use crate::record::outcome::{
-    Conclusion, NO_CONNECTION, Outcome, failed, nonzero_seconds, passed, seconds, server_down, untested,
+    Conclusion, NO_CONNECTION, Outcome, TWO_LEADERS, failed, nonzero_seconds, passed, seconds, server_down, untested,
     untested_by_client,
 };
 
@@ -30,7 +30,7 @@ impl PairRecording {
         let length = nonzero_seconds(overlaps.iter().map(|overlap| overlap.length()).sum());
         let who = if self.copies.len() > 2 { "two" } else { "both" };
         let reason = format!("{who} copies led for {length}, starting {}", self.moment(start));
-        Some(failed("two-leaders", "two leaders").reason(reason).hint(self.hint_for_overlap(start)))
+        Some(failed(TWO_LEADERS, "two leaders").reason(reason).hint(self.hint_for_overlap(start)))
     }
 
     fn broken_test(&self) -> Option<Outcome> {

@@ -116,6 +116,7 @@ impl ServiceCopy {
         if needs_samples && self.is_running() && Instant::now() >= self.next_sample {
             self.sample()?;
         }
+        self.launcher.read_usage()?;
 
         let Some(ready) = &mut self.ready else { return Ok(()) };
         if let Some(run) = ready.take_ended_run(&self.launcher)? {

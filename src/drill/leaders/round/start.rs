@@ -39,9 +39,11 @@ impl PairRound<'_> {
         let ttl = self.find_ttl(&setup_leases)?;
         // A later sample then shows which connections last.
         self.copies.iter_mut().try_for_each(ServiceCopy::sample)?;
+        self.context.job.begin_measuring(self.context.setup);
         self.watch_for(BASELINE)?;
         self.await_steady_term()?;
         let leader = self.await_first_pair()?;
+        self.context.job.finish_measuring(self.context.setup);
 
         let mut recording = self.journal.lock();
         recording.ttl = ttl;

@@ -56,7 +56,8 @@ pub(crate) struct Placement {
     pub(crate) has_private_lab: bool,
     /// Whether COMMAND runs in a namespace that the user has named.
     pub(crate) has_target: bool,
-    pub(crate) jobs: usize,
+    /// The value of `--jobs`.
+    pub(crate) jobs: Option<usize>,
     /// How many copies of the service a round can have.
     pub(crate) copies: usize,
     /// Whether any line on stdout is a success.
@@ -102,6 +103,16 @@ impl ContainerCommand {
             bail!(Usage("Docker cannot start COMMAND in a target; remove either the target or COMMAND".into()));
         }
         Ok(engine.map(|engine| Self { engine, run }))
+    }
+
+    /// Why its containers may not be able to run side by side.
+    pub(crate) fn obstacle_to_jobs(&self) -> Option<String> {
+        match &self.run {
+            Some(run) => {
+                Some(format!("the containers of several jobs would share the {}", run.shared_option.as_ref()?))
+            }
+            None => Some("a script starts the container, so drill cannot see its name and volumes".into()),
+        }
     }
 
     pub(crate) fn connect(self, user: Option<&User>) -> Result<ContainerService> {

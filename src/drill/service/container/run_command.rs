@@ -2,7 +2,8 @@
 //!
 //! The options end at the image, so the parser must know which of them take a value. An unknown one is assumed to.
 
-use super::{EngineName, Placement};
+use super::{EngineName, Placement, SHARED_VARIABLE};
+use crate::cleanup::work::WorkDirectory;
 use crate::error::Usage;
 
 const LONG_SWITCHES: &str = "detach disable-content-trust env-host help http-proxy init interactive no-healthcheck \
@@ -14,6 +15,7 @@ const SET_FOR_SERVER: &str =
     "-d --detach -i --interactive -t --tty --rm --name --restart -p --publish -P --publish-all --expose";
 /// They use containers whose network and cgroup are already decided.
 const OTHER_SUBCOMMANDS: [&str; 4] = ["compose", "start", "exec", "attach"];
+const READ_ONLY: [&str; 6] = ["ro", "ro=true", "ro=1", "readonly", "readonly=true", "readonly=1"];
 const USE_RUNNING_CONTAINER: &str =
     "or start the container yourself, and test it on your own cluster with --container NAME";
 
@@ -25,6 +27,8 @@ pub(super) struct RunCommand {
     /// What follows `run`, without the options that drill sets.
     arguments: Vec<String>,
     pub(super) is_server: bool,
+    /// The first option whose name or files the containers of several jobs would share.
+    pub(super) shared_option: Option<String>,
 }
 
 struct RunOption {
@@ -65,7 +69,8 @@ impl RunCommand {
         arguments.extend_from_slice(rest);
 
         check_options(&options, engine, placement)?;
-        Ok(Some(Self { engine, engine_words, arguments, is_server: placement.is_server }))
+        let shared_option = options.iter().find(|option| option.is_shared()).map(|option| option.name.clone());
+        Ok(Some(Self { engine, engine_words, arguments, is_server: placement.is_server, shared_option }))
     }
 
     /// The user's options come last, so that their variables win.
@@ -148,7 +153,7 @@ fn check_options(options: &[RunOption], engine: EngineName, placement: Placement
             "--restart" if value != "no" => "remove it, and give drill --allow-restart",
             "--pull" if value != "never" && value != "missing" => "remove it, and pull the image before the drill",
             "--name" if placement.copies > 1 => "remove it, because --leads runs two containers",
-            "--name" if placement.jobs > 1 => "remove either it or --jobs, which runs several containers",
+            "--name" if placement.jobs > Some(1) => "remove either it or --jobs, which runs several containers",
             "--cidfile" | "--rmi" => "remove it, because drill starts the container several times",
             "--cgroup-parent" => "remove it, because drill identifies the service by its own cgroup",
             "-h" | "--hostname" if placement.has_private_lab => {
@@ -184,6 +189,22 @@ impl RunOption {
         SET_FOR_SERVER.split(' ').any(|name| name == self.name)
     }
 
+    /// Whether it names the container, or lets it write to files of the host that are not drill's.
+    fn is_shared(&self) -> bool {
+        let value = self.value.replace(['"', '\''], "");
+        let parts: Vec<_> = value.split([':', ',']).collect();
+        let is_read_only = parts.iter().any(|part| READ_ONLY.contains(part));
+        let is_of_drill = [WorkDirectory::VARIABLE, SHARED_VARIABLE].iter().any(|variable| value.contains(variable));
+        let has_source = match self.name.as_str() {
+            "--name" => return true,
+            "-v" | "--volume" => value.contains(':'),
+            "--mount" => parts.iter().any(|part| part.starts_with("src=") || part.starts_with("source=")),
+            "--volumes-from" => true,
+            _ => false,
+        };
+        has_source && !is_read_only && !is_of_drill
+    }
+
     fn is_network(&self) -> bool {
         self.name == "--network" || self.name == "--net"
     }
@@ -196,7 +217,7 @@ mod tests {
     const PLACEMENT: Placement = Placement {
         has_private_lab: true,
         has_target: false,
-        jobs: 2,
+        jobs: Some(2),
         copies: 1,
         is_judged_by_stream: false,
         is_server: false,
@@ -220,6 +241,24 @@ mod tests {
         }
         for line in ["./service docker run", "cargo run", "env", "sudo ./service", "podman start -a app"] {
             assert_eq!(parse(line).unwrap(), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn only_a_name_or_a_writable_volume_of_the_host_is_shared() {
+        for (options, is_shared) in [
+            ("--name app", true),
+            ("-v /srv:/srv", true),
+            ("--volume=data:/data:z", true),
+            ("--mount type=bind,src=/srv,dst=/srv", true),
+            ("--volumes-from db", true),
+            ("-v /srv:/srv:ro,z -v /anonymous", false),
+            ("--mount type=bind,source=/srv,dst=/srv,readonly --mount type=tmpfs,dst=/run", false),
+            ("-v $PLAYDEAD_WORK:/data", false),
+        ] {
+            let words = shlex::split(&format!("docker run {options} app")).unwrap();
+            let run = RunCommand::parse(&words, Placement { jobs: None, ..PLACEMENT }).unwrap().unwrap();
+            assert_eq!(run.shared_option.is_some(), is_shared, "{options}");
         }
     }
 

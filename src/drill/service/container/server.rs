@@ -13,7 +13,7 @@ const IN_SCRIPT: &str = "drill cannot kill and restart a container that a script
 const PLACEMENT: Placement = Placement {
     has_private_lab: true,
     has_target: false,
-    jobs: 1,
+    jobs: None,
     copies: 1,
     is_judged_by_stream: false,
     is_server: true,

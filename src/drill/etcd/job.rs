@@ -1,0 +1,163 @@
+//! One job of `--etcd`: its lab, its round without a fault, and its share of the other rounds.
+//!
+//! It must stay on one thread, whose ID names the cgroup of its service.
+
+use std::sync::{Arc, OnceLock};
+use std::thread;
+
+use anyhow::{Error, Result, anyhow};
+
+use super::EtcdDrill;
+use super::census::{CensusLog, take_censuses};
+use super::health::{HealthLog, watch_health};
+use super::round::EtcdRounds;
+use super::split::{MAX_TURNS, Round, split_rounds};
+use crate::cleanup::cancel::CancelToken;
+use crate::drill::lab::Etcd;
+use crate::drill::options::{BASELINE_KIND, NO_FAULT};
+use crate::drill::service::Setup;
+use crate::drill::stage::{Job, Step, StepEnd};
+use crate::error::{Missing, Usage, is_of};
+use crate::fault::joined;
+use crate::linux::thread::start_in;
+
+const SHARED_FILES_ADVICE: &str = "with --jobs, several copies of the service run at once; if they share a fixed path, \
+     move it into $PLAYDEAD_WORK, or omit --jobs";
+
+/// Dropping it removes its private cluster, but not its work directory.
+pub(super) struct Lab {
+    pub(super) etcd: Arc<Etcd>,
+    pub(super) setup: Setup,
+}
+
+/// What the jobs of one pass share.
+pub(super) struct Pass<'a> {
+    drill: &'a EtcdDrill,
+    rounds: &'a [Round],
+    /// Set by the first job that has seen how many members the service uses.
+    shares: OnceLock<Vec<Vec<Round>>>,
+}
+
+impl<'a> Pass<'a> {
+    pub(super) fn new(drill: &'a EtcdDrill, rounds: &'a [Round]) -> Self {
+        Self { drill, rounds, shares: OnceLock::new() }
+    }
+
+    /// Returns the error of the job's cleanup.
+    pub(super) fn run(&self, job: Job) -> Result<()> {
+        let stage = job.jobs.stage;
+        let step = job.without_fault();
+        let lab = match self.prepare_lab(job) {
+            Ok(lab) => lab,
+            Err(error) => {
+                stage.add(name_in_error(job, step.end_with(error)));
+                return Ok(());
+            }
+        };
+
+        let health = HealthLog::default();
+        let census = CensusLog::default();
+        let finished = CancelToken::new();
+        let ended = thread::scope(|scope| {
+            let _stop_watching = finished.cancel_on_drop();
+            start_in(scope, || watch_health(&lab.etcd, &health, &finished))?;
+            start_in(scope, || take_censuses(&lab.etcd, &health, &census, &finished))?;
+
+            let mut rounds = EtcdRounds::new(&self.drill.etcd, &lab.etcd, &health, &census);
+            self.run_rounds(job, &lab.setup, &step, &mut rounds);
+            rounds.end()
+        });
+
+        let is_only_job = job.jobs.count() == 1 && !job.jobs.is_second_pass;
+        let directory = job.jobs.directory(&format!("job{}", job.number));
+        stage.keep_work_files(&lab.setup, if is_only_job { None } else { Some(&directory) });
+        ended
+    }
+
+    fn prepare_lab(&self, job: Job) -> Result<Lab> {
+        let lab = self.drill.lab_for(job.number)?;
+        lab.setup.work.create(job.jobs.stage.guard, &lab.setup.privilege)?;
+        Ok(lab)
+    }
+
+    fn run_rounds(&self, job: Job, setup: &Setup, without_fault: &Step, rounds: &mut EtcdRounds) {
+        let mut members_in_use = MAX_TURNS;
+        let end = job.run_step(setup, without_fault, |context| {
+            let report = rounds.run(None, context)?;
+            members_in_use = report.etcd.as_ref().map_or(0, |etcd| etcd.roles.members_in_use.len());
+            Ok(report)
+        });
+        let mut end = name_in_error(job, end);
+        if job.jobs.count() > 1 {
+            end.error = end.error.map(advise_on_shared_files);
+        }
+        let mut is_set_aside = end.is_set_aside;
+        job.jobs.stage.add(end);
+
+        let share = &self.shares.get_or_init(|| self.split(job, members_in_use))[job.number - 1];
+        rounds.assign(share.iter().map(|(_, plan)| *plan).collect());
+        let mut previous = None;
+        for &(number, plan) in share {
+            let run_turn = |step: &Step| job.run_step(setup, step, |context| rounds.run(Some(plan), context));
+            is_set_aside = is_set_aside || !run_named(job, number, plan.name, run_turn);
+            if is_set_aside {
+                // This round was to show any late damage from the previous one.
+                for round in previous.into_iter().chain([number]) {
+                    job.jobs.set_aside(round);
+                }
+            }
+            previous = Some(number);
+        }
+    }
+
+    fn split(&self, job: Job, members_in_use: usize) -> Vec<Vec<Round>> {
+        let count = job.jobs.count();
+        let mut rounds = self.rounds.to_vec();
+        if count == 1 && !job.jobs.is_second_pass {
+            rounds.retain(|(_, plan)| !plan.is_series());
+        }
+
+        let shares = split_rounds(&rounds, count, members_in_use);
+        if count > 1 {
+            for (number, share) in (1..).zip(&shares) {
+                let names = joined(share.iter().map(|(_, plan)| plan.name), ", ");
+                job.jobs.stage.record.note(format!("job {number} runs {names}"));
+            }
+        }
+        shares
+    }
+}
+
+impl Job<'_> {
+    /// This is step 1 for the first job to start, and 1.2, 1.3 for the others.
+    fn without_fault(self) -> Step {
+        let title = if self.jobs.count() > 1 { format!("{NO_FAULT} (job {})", self.number) } else { NO_FAULT.into() };
+        self.jobs.stage.next_step(1, BASELINE_KIND, title)
+    }
+}
+
+/// Returns false if the round has to wait for the second pass.
+fn run_named(job: Job, number: usize, name: &'static str, mut run_turn: impl FnMut(&Step) -> StepEnd) -> bool {
+    job.run_turns(number, name, name, |step| name_in_error(job, run_turn(step)))
+}
+
+fn name_in_error(job: Job, mut end: StepEnd) -> StepEnd {
+    let stage = job.jobs.stage;
+    if job.jobs.count() > 1
+        && !stage.cancel.is_cancelled()
+        && let Some(error) = end.error.take()
+    {
+        // The drill's last line has only one job's error, and waits for the turns of the others.
+        let number = job.number;
+        stage.record.note(format!("stopping after the running rounds, because job {number} had an error: {error:#}"));
+        end.error = Some(error.context(format!("job {number}")));
+    }
+    end
+}
+
+fn advise_on_shared_files(error: Error) -> Error {
+    if is_of::<Usage>(&error) || is_of::<Missing>(&error) {
+        return error;
+    }
+    anyhow!("{error:#}; {SHARED_FILES_ADVICE}")
+}

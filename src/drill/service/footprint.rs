@@ -1,0 +1,179 @@
+//! What the commands of one lab have in common with other jobs: files, and the machine's cores.
+//!
+//! A temporary file whose name only looks random is taken for private at first. It still counts as shared once a second
+//! job writes it.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::mem::take;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock, Mutex};
+use std::time::{Duration, SystemTime};
+
+use anyhow::Result;
+use regex::Regex;
+
+use crate::cleanup::work::WorkDirectory;
+use crate::id::ProcessId;
+use crate::linux::thread::lock;
+use crate::linux::writes::{WriteWatch, held_by};
+
+/// Parts of the paths of caches that their tools share safely. All of `.cache` would hide a service's own cache.
+const CACHES: [&str; 9] = [
+    "/__pycache__/",
+    "/.pytest_cache/",
+    "/.cache/uv/",
+    "/.cache/go-build/",
+    "/go/telemetry/",
+    "/node-compile-cache/",
+    "/.npm/",
+    "/hsperfdata_",
+    "/.cache/deno/",
+];
+/// The same for Podman's database and locks.
+const ENGINE_FILES: [&str; 5] = ["/containers/", "/libpod", "/crun/", "/runc/", "/podman"];
+const TEMPORARY_DIRECTORIES: [&str; 3] = ["/tmp", "/var/tmp", "/dev/shm"];
+
+/// The default names of mktemp, and of Python's and Rust's tempfile.
+static TEMPLATE_NAME: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"^\.?tmp\.?\w{6}").expect("the pattern is valid"));
+/// A part of a fixed name: a few characters, or words and at most a port.
+static WORDS: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"^(.{0,4}|([A-Z]?[a-z]{2,}|[A-Z]{2,})+\d{0,4})$").expect("the pattern is valid"));
+
+#[derive(Default)]
+pub(crate) struct Footprint {
+    /// `None` unless several jobs may run.
+    watch: Option<WriteWatch>,
+    has_engine: bool,
+    /// The commands inherit these open files from playdead's caller.
+    inherited: Vec<PathBuf>,
+    seen: Mutex<Seen>,
+}
+
+#[derive(Default)]
+struct Seen {
+    written: BTreeSet<PathBuf>,
+    blind_spot: Option<String>,
+    starved: Duration,
+}
+
+/// Keeps the mount namespace of a command until its writes have been read.
+pub(super) struct WatchedCommand {
+    footprint: Arc<Footprint>,
+    _namespace: File,
+}
+
+impl Drop for WatchedCommand {
+    fn drop(&mut self) {
+        self.footprint.read_writes();
+    }
+}
+
+impl Footprint {
+    pub(super) fn watching_files(has_engine: bool) -> Self {
+        let mut footprint = Self { has_engine, inherited: held_by(ProcessId::own()), ..Self::default() };
+        footprint.watch = footprint.or_blind(WriteWatch::new());
+        footprint
+    }
+
+    /// Call this on the thread that is about to start the command.
+    pub(super) fn watch_command(self: &Arc<Self>) -> Option<WatchedCommand> {
+        let namespace = self.or_blind(self.watch.as_ref()?.add_current_namespace())?;
+        Some(WatchedCommand { footprint: Arc::clone(self), _namespace: namespace })
+    }
+
+    /// Adds what these processes of the service have done since the last call.
+    pub(super) fn add_reading(&self, pids: &BTreeSet<ProcessId>, starved: Duration) {
+        lock(&self.seen).starved += starved;
+        if self.watch.is_some() {
+            self.add_paths(pids.iter().copied().flat_map(held_by).filter(|path| !self.inherited.contains(path)));
+            self.read_writes();
+        }
+    }
+
+    fn read_writes(&self) {
+        if let Some(watch) = &self.watch {
+            self.add_paths(self.or_blind(watch.take_written()).unwrap_or_default());
+        }
+    }
+
+    fn add_paths(&self, paths: impl IntoIterator<Item = PathBuf>) {
+        let outside: Vec<_> = paths.into_iter().filter(|path| !self.is_harmless(path)).collect();
+        lock(&self.seen).written.extend(outside);
+    }
+
+    fn is_harmless(&self, path: &Path) -> bool {
+        let text = path.to_string_lossy();
+        let is_among = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
+        WorkDirectory::is_in_any_of_this_run(path) || is_among(&CACHES) || (self.has_engine && is_among(&ENGINE_FILES))
+    }
+
+    fn or_blind<T>(&self, result: Result<T>) -> Option<T> {
+        result.inspect_err(|error| lock(&self.seen).blind_spot = Some(format!("{error:#}"))).ok()
+    }
+
+    /// The files outside the work directories that the commands have written.
+    pub(crate) fn written(&self) -> BTreeSet<PathBuf> {
+        self.read_writes();
+        lock(&self.seen).written.clone()
+    }
+
+    /// Why writes may be missing.
+    pub(crate) fn blind_spot(&self) -> Option<String> {
+        lock(&self.seen).blind_spot.clone()
+    }
+
+    /// For how long the service has been starved of CPU since the last call.
+    pub(crate) fn take_starved(&self) -> Duration {
+        take(&mut lock(&self.seen).starved)
+    }
+}
+
+/// Whether the file is in a directory for temporary files, and is either gone or has a random name. A directory that is
+/// older than `start` is the same for all jobs, whatever its name.
+pub(crate) fn is_temporary(path: &Path, start: SystemTime) -> bool {
+    let own = std::env::temp_dir().canonicalize().unwrap_or(std::env::temp_dir());
+    if !path.starts_with(own) && !TEMPORARY_DIRECTORIES.iter().any(|directory| path.starts_with(directory)) {
+        return false;
+    }
+    let is_new = |path: &&Path| path.metadata().and_then(|file| file.created()).is_ok_and(|time| time >= start);
+    let mut new_names = path.ancestors().take_while(is_new).filter_map(Path::file_name);
+    !path.exists() || new_names.any(|name| looks_random(&name.to_string_lossy()))
+}
+
+fn looks_random(name: &str) -> bool {
+    let mut parts = name.split(|character: char| !character.is_ascii_alphanumeric());
+    TEMPLATE_NAME.is_match(name) || !parts.all(|part| WORDS.is_match(part))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_names_of_temporary_files_differ_from_fixed_ones() {
+        for name in
+            ["tmp.qkzjdhwcnb", "tmpw_zkqhxa", ".tmpabcxyz", "go-build381920", "out.41877", "app-3kf9qa", "aXbQzk"]
+        {
+            assert!(looks_random(name), "{name}");
+        }
+        for name in
+            ["state", "state.sqlite3", "redis-6379.pid", ".s.PGSQL.5432", "MyService.log", "tmp", "LOCK", "copy1"]
+        {
+            assert!(!looks_random(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn only_a_new_name_can_be_random() {
+        let directory = tempfile::Builder::new().prefix("tmp.abcdef").tempdir().unwrap();
+        let file = directory.path().join("state");
+        let later = SystemTime::now() + Duration::from_secs(60);
+        assert!(is_temporary(&file, later));
+
+        File::create(&file).unwrap();
+        assert!(is_temporary(&file, SystemTime::UNIX_EPOCH));
+        assert!(!is_temporary(&file, later));
+        assert!(!is_temporary(Path::new("/srv/gone-41877"), SystemTime::UNIX_EPOCH));
+    }
+}

@@ -1,0 +1,113 @@
+//! Learns from fanotify(7) which files a command writes.
+//!
+//! Each command has a mount namespace of its own, and the marks are on that namespace's mounts. So no other process
+//! causes an event, and none is lost because its process has exited. A container has other mounts, and is not seen.
+//! Such marks do not report directories, links or removals.
+
+use std::fs::{self, File};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use nix::errno::Errno;
+use nix::fcntl::AT_FDCWD;
+use nix::sys::fanotify::{EventFFlags, Fanotify, FanotifyEvent, InitFlags, MarkFlags, MaskFlags};
+use procfs_core::net::UnixNetEntries;
+use procfs_core::process::MountInfo;
+
+use super::process::{self, has_own_root, mounts};
+use crate::id::ProcessId;
+
+const DELETED: &str = " (deleted)";
+
+pub(crate) struct WriteWatch {
+    group: Fanotify,
+    mount_points: Vec<PathBuf>,
+}
+
+impl WriteWatch {
+    pub(crate) fn new() -> Result<Self> {
+        let unlimited = InitFlags::FAN_UNLIMITED_QUEUE | InitFlags::FAN_UNLIMITED_MARKS;
+        let group = Fanotify::init(
+            InitFlags::FAN_CLOEXEC | InitFlags::FAN_NONBLOCK | unlimited,
+            EventFFlags::O_RDONLY | EventFFlags::O_CLOEXEC | EventFFlags::O_NONBLOCK | EventFFlags::O_LARGEFILE,
+        )
+        .context("cannot use fanotify")?;
+        let mounts = mounts(Path::new("/proc/self")).context("cannot list the mounts")?;
+        let mount_points = mounts.into_iter().filter(holds_files).map(|mount| mount.mount_point).collect();
+        Ok(Self { group, mount_points })
+    }
+
+    /// Watches the mount namespace of this thread. The events have whole paths only while the result is open.
+    pub(crate) fn add_current_namespace(&self) -> Result<File> {
+        let namespace = File::open("/proc/thread-self/ns/mnt")?;
+        let is_own = namespace.metadata()?.ino() != fs::metadata("/proc/self/ns/mnt")?.ino();
+        ensure!(is_own, "the command has no mount namespace of its own");
+
+        let flags = MarkFlags::FAN_MARK_ADD | MarkFlags::FAN_MARK_MOUNT;
+        for path in &self.mount_points {
+            match self.group.mark(flags, MaskFlags::FAN_MODIFY | MaskFlags::FAN_CLOSE_WRITE, AT_FDCWD, Some(path)) {
+                // The mount is gone, or is another user's FUSE.
+                Ok(()) | Err(Errno::ENOENT | Errno::EACCES) => {}
+                Err(errno) => return Err(errno).with_context(|| format!("cannot watch {}", path.display())),
+            }
+        }
+        Ok(namespace)
+    }
+
+    /// The files written since the last call. One that has been renamed meanwhile has its new name.
+    pub(crate) fn take_written(&self) -> Result<Vec<PathBuf>> {
+        let mut written = Vec::new();
+        loop {
+            let events = match self.group.read_events() {
+                Err(Errno::EAGAIN) => return Ok(written),
+                events => events.context("cannot read fanotify's events")?,
+            };
+            for file in events.iter().filter_map(FanotifyEvent::fd) {
+                written.extend(file_behind(Path::new(&format!("/proc/self/fd/{}", file.as_raw_fd()))));
+            }
+        }
+    }
+}
+
+fn holds_files(mount: &MountInfo) -> bool {
+    let path = &mount.mount_point;
+    let is_of_kernel = ["/proc", "/sys", "/dev"].iter().any(|root| path.starts_with(root));
+    let is_empty = matches!(mount.fs_type.as_str(), "nsfs" | "autofs");
+    mount.mount_options.contains_key("rw") && !is_empty && (!is_of_kernel || path.starts_with("/dev/shm"))
+}
+
+/// The path of the regular file that this link in `/proc/PID/fd` stands for.
+fn file_behind(link: &Path) -> Option<PathBuf> {
+    let path = fs::read_link(link).ok()?;
+    let is_file = path.is_absolute() && fs::metadata(link).ok()?.is_file();
+    if !is_file || path.starts_with("/proc") || path.starts_with("/sys") {
+        return None;
+    }
+    Some(path.to_str().and_then(|text| text.strip_suffix(DELETED)).map_or(path.clone(), PathBuf::from))
+}
+
+/// What causes no event while a process uses it: its Unix sockets, and the files that it has open for writing, such as
+/// locks and mapped databases. Empty for a container.
+pub(crate) fn held_by(pid: ProcessId) -> Vec<PathBuf> {
+    if has_own_root(pid) {
+        return Vec::new();
+    }
+    let mut paths = Vec::new();
+    for link in fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten() {
+        if link.metadata().is_ok_and(|link| !link.permissions().readonly()) {
+            paths.extend(file_behind(&link.path()));
+        }
+    }
+
+    let own_sockets = process::sockets(pid);
+    let listed = process::parse(pid, "net/unix").map_or_default(|UnixNetEntries(entries)| entries);
+    for socket in listed.into_iter().filter(|socket| own_sockets.iter().any(|own| u64::from(own.0) == socket.inode)) {
+        let directory = Path::new("/proc").join(pid.to_string()).join("cwd");
+        paths.extend(socket.path.and_then(|path| directory.join(path).canonicalize().ok()));
+    }
+    // A memfd has a path too.
+    paths.retain(|path| path.exists());
+    paths
+}

@@ -1,0 +1,136 @@
+#!/usr/bin/env bash
+# How `playdead drill` chooses its jobs, and keeps them from changing a verdict.
+
+source "$TESTS/kit/src/etcd_drill.sh"
+
+install -m 755 "$TESTS/etcd/drills/redis_clients.py" .
+
+on_redis=(--server 'redis-server --protected-mode no --dir "$PLAYDEAD_WORK"' --settle 500ms)
+
+# choice_is PATTERN ARGUMENT...: interrupts the drill once it has chosen.
+choice_is() {
+  : >drill.log
+  "$PLAYDEAD" drill "${@:2}" 2>drill.log &
+  eventually grep -q 'note: running' drill.log
+  kill -TERM $!
+  not wait $!
+  grep -qE "note: running $1" drill.log || fail "$(cat drill.log)"
+}
+
+# choice_beside PATTERN SHELL_TEXT: a sound client runs that text first.
+choice_beside() { choice_is "$1" "${on_redis[@]}" --down 2s -- sh -c "$2"$'\nexec ./redis_clients.py sound'; }
+
+# tier: slow
+test_a_fixed_path_means_one_job() {
+  mkdir /run/fixed
+  choice_beside "1 job, .* $PWD/state; .*PLAYDEAD_WORK" 'date >state'
+  choice_beside '1 job, .* /run/fixed/renamed;' 'new=$(mktemp /run/fixed/XXXXXX); date >"$new"; mv "$new" /run/fixed/renamed'
+  choice_beside '1 job, .* /run/fixed/lock;' 'exec 9>/run/fixed/lock'
+  choice_beside '1 job, .* /run/fixed/socket;' \
+    "python3 -c 'import socket, time; s = socket.socket(socket.AF_UNIX); s.bind(\"/run/fixed/socket\"); time.sleep(99)' &"
+  choice_is '1 job, .* /run/fixed/reply;' "${on_redis[@]}" --down 2s \
+    --request 'redis-cli -h server ping >/run/fixed/reply' -- sleep 300
+  choice_is "1 job, .* $PWD/server.log;" --server 'redis-server --protected-mode no --save "" >server.log' --down 2s -- \
+    ./redis_clients.py sound
+  has_no_lab
+}
+
+# tier: slow
+test_caches_and_temporary_files_cost_no_job() {
+  choice_beside '[2-7] jobs' 'date >"$(mktemp)"; date >"$(mktemp -d)/state"; date >"$PLAYDEAD_WORK/state"
+    env -u PYTHONDONTWRITEBYTECODE -u PYTHONPYCACHEPREFIX python3 -c "import agent"'
+  test -d __pycache__
+  rm -r "${TMPDIR:?}"/tmp.*
+}
+
+# tier: slow
+test_a_forwarded_port_or_a_small_disk_means_one_job() {
+  ip link set lo up
+  python3 -m http.server --bind 127.0.0.1 8123 &
+  eventually curl -s 127.0.0.1:8123
+  choice_is '1 job, .*--forward' "${on_redis[@]}" --forward 8123 -- ./redis_clients.py sound
+
+  mount -t tmpfs -o size=700m tmpfs /var/lib/playdead
+  choice_is "1 job, .*space for etcd" --etcd --every 1s --request ./works.sh -- ./agent.py
+}
+
+# tier: slow
+test_copies_cannot_answer_for_each_other_through_a_file() {
+  # It never reconnects, but the copy in `start-alone` would keep the file fresh for it.
+  cat >stuck.py <<'END'
+import pathlib, socket, time
+while True:
+    try:
+        connection = socket.create_connection(("server", 6379), timeout=1)
+        break
+    except OSError:
+        time.sleep(0.1)
+try:
+    while connection.sendall(b"ping\r\n") or connection.recv(99):
+        pathlib.Path("fresh").write_text("yes")
+        time.sleep(0.05)
+finally:
+    time.sleep(300)
+END
+  options=("${on_redis[@]}" --down 3s --timeout 5s --kinds dead-process,start-alone
+    --request 'test -n "$(find fresh -newermt "-1 seconds")"' -- python3 stuck.py)
+  drill_by_default 3 "${options[@]}"
+  grep -q "running 1 job, .* $PWD/fresh" drill.log
+  holds '.rounds[1] | .kind == "dead-process" and .result == "failed"'
+
+  drill 3 --jobs 2 "${options[@]}"
+  holds '[.rounds[] | select(.kind == "dead-process") | .result] == ["skipped", "failed"]'
+  holds ".rounds[1].hint | contains(\"$PWD/fresh\")"
+  grep -q 'repeating 2 rounds with 1 job' drill.log
+}
+
+# tier: slow
+test_a_starved_round_is_repeated_once_and_a_failed_one_never() {
+  core=$(taskset -cp $$ | grep -oE '[0-9]+$')
+  taskset -c "$core" sh -c 'while :; do :; done' &
+  # In the job that $STARVED names, a worker of the service gets almost no time beside that loop.
+  cat >start.sh <<END
+if [ "\$PLAYDEAD_JOB" = "\$STARVED" ]; then
+  setsid taskset -c $core chrt --idle 0 sh -c 'while :; do echo 19 >/proc/self/autogroup; done' 2>/dev/null &
+fi
+exec "\$@"
+END
+  options=("${on_redis[@]}" --down 6s --timeout 6s)
+  STARVED=2 drill 3 "${options[@]}" --jobs 2 --kinds dead-process,dead-host --out record -- \
+    sh start.sh sh -c 'redis-cli -h server -r -1 -i 0.1 ping; exec sleep 300'
+  holds '[.rounds[1:][].result] | sort == ["failed", "failed", "skipped"]'
+  holds '.rounds[] | select(.result == "skipped") | .hint | contains("for a core")'
+  grep -q 'repeating 1 round with 1 job' drill.log
+  [ "$(grep -c '<failure' record/junit.xml)" = 2 ]
+
+  STARVED=1 drill 3 "${options[@]}" --kinds dead-process --accept dead-process -- sh start.sh ./redis_clients.py sound
+  holds '.rounds[1:] | length == 1 and all(.result == "untested" and (.reasons[0] | contains("for a core")))'
+}
+
+# tier: slow
+test_damage_that_builds_up_shows_with_a_job_for_each_round() {
+  drill 3 --etcd --jobs 4 --every 1s --down 8s --kinds dead-process,dead-host,no-quorum --out record \
+    --request ./works.sh -- ./variants.py NeverReturns
+  results_are 'dead-process:passed dead-host:passed no-quorum:passed in-a-row:failed'
+  holds '.rounds[-1] | .code == "worn-out" and (.reasons[0] | contains("dead-process, dead-host, no-quorum"))'
+  grep -A1 'name="in-a-row"' record/junit.xml | grep -q '<failure'
+}
+
+# breaks_the_cluster COMMAND...: runs it during the failure. The agent alone would fail that round.
+breaks_the_cluster() {
+  : >drill.log
+  (eventually grep -q 'fault active' drill.log && "$@") &
+  drill 3 --etcd --every 500ms --down 4s --kinds dead-process,all-refused --accept dead-process --request ./works.sh -- \
+    ./agent.py --defect pinned
+  holds '.rounds[1:] | length == 2 and all(.code == "etcd-unhealthy" and .accepted == false)'
+}
+
+# tier: slow
+test_the_service_is_not_blamed_for_a_broken_cluster() {
+  breaks_the_cluster pkill -KILL -f -- '--name=etcd2 .*private-drill'
+  holds '.rounds[1].reasons[0] | contains("etcd on etcd2 exited")'
+
+  mount -t tmpfs -o size=400m tmpfs /var/lib/playdead
+  breaks_the_cluster not cp /dev/zero /var/lib/playdead/filler
+  holds '.rounds[1].reasons[0] | contains("/var/lib/playdead is full")'
+}

@@ -5,11 +5,10 @@
 
 mod connections;
 mod contest;
+mod default_drills;
 mod drill;
 mod edges;
 mod etcd_image;
-mod etcd_jobs;
-mod etcd_leads;
 mod growth;
 mod held;
 mod inside;
@@ -57,7 +56,7 @@ const IMAGE: &str = "image";
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
-const PARTS: [(&str, Part); 18] = [
+const PARTS: [(&str, Part); 19] = [
     ("connections", connections::rows),
     ("one fault", one::rows),
     ("session", session::rows),
@@ -73,8 +72,9 @@ const PARTS: [(&str, Part); 18] = [
     ("growth", growth::rows),
     ("start", start::rows),
     ("drill", drill::rows),
-    ("etcd", etcd_jobs::rows),
-    ("leads", etcd_leads::rows),
+    ("etcd", default_drills::etcd),
+    ("leads", default_drills::leads),
+    ("server", default_drills::server),
     (IMAGE, etcd_image::rows),
 ];
 

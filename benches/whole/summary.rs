@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use crate::report::{Row, number};
 
 /// The task and baseline in the table, followed by their names in the full results.
-const ROWS: [[&str; 4]; 32] = [
+const ROWS: [[&str; 4]; 34] = [
     ["`dead-process`, 1 connection", "`kill -9`", "dead-process, until the last EOF of 1", "kill -9"],
     ["`dead-process`, 100 connections", "`kill -9`", "dead-process, until the last EOF of 100", "kill -9"],
     ["`dead-process`, 2,000 connections", "`kill -9`", "dead-process, until the last EOF of 2000", "kill -9"],
@@ -58,8 +58,10 @@ const ROWS: [[&str; 4]; 32] = [
     ["`slow --rate 10mbit`", "tbf", "slow --rate 10mbit, TCP throughput", "tbf"],
     ["`slow --delay 10ms` error", "", "slow --delay 10ms, error to the peer", ""],
     ["`drill --jobs 5`", "Without `--jobs`", "drill --jobs 5", "serial drill"],
-    ["`drill --etcd --jobs 4`", "Without `--jobs`", "drill --etcd --jobs 4", "serial drill"],
-    ["`drill --leads --jobs 6`", "Without `--jobs`", "drill --leads --jobs 6", "serial drill"],
+    ["`drill --etcd`", "`--jobs 1`", "drill --etcd", "one job"],
+    ["`drill --etcd --leads`", "`--jobs 1`", "drill --etcd --leads", "one job"],
+    ["`drill --server`", "`--jobs 1`", "drill --server", "one job"],
+    ["`drill --server --leads`", "`--jobs 1`", "drill --server --leads", "one job"],
 ];
 pub(crate) const NFT: &str = "nft -f, nft delete table";
 

@@ -1,0 +1,53 @@
+//! How long a drill takes with the jobs that it chooses, and with one. Both must pass every round.
+//!
+//! Cargo runs a benchmark in the package's root, so the paths start there.
+
+use anyhow::{Context, Result};
+
+use crate::Extent;
+use crate::contest::{Contest, Turn};
+use crate::process::{self, playdead};
+use crate::report::Row;
+
+pub(crate) const FEW_ROUNDS: &str = "--kinds dead-process,dead-host,all-refused,all-silent --max-gap 9s --down 10s";
+const REDIS: &str = "--server 'redis-server --protected-mode no --dir $PLAYDEAD_WORK'";
+const GOAL: f64 = 0.2;
+
+pub(crate) fn etcd(extent: Extent) -> Result<Vec<Row>> {
+    let rounds = if extent == Extent::Quick { FEW_ROUNDS } else { "" };
+    let agent = "--every 500ms --request examples/agent/works.sh -- examples/agent/agent.py";
+    Ok(vec![compare("drill --etcd", &format!("--etcd {rounds} {agent}"))?.goal(GOAL)])
+}
+
+pub(crate) fn leads(extent: Extent) -> Result<Vec<Row>> {
+    let agent = format!("--leads examples/agent/is-leader.sh -- examples/agent/agent.py --ttl {}", ttl(extent));
+    Ok(vec![compare("drill --etcd --leads", &format!("--etcd {agent}"))?.goal(GOAL)])
+}
+
+pub(crate) fn server(extent: Extent) -> Result<Vec<Row>> {
+    let down = if extent == Extent::Quick { "--down 3s" } else { "" };
+    let client = "-- tests/etcd/drills/redis_clients.py sound";
+    let ttl = ttl(extent);
+    let pair = format!(
+        "--ttl {ttl}s --leads examples/servers/redis/is-leader.sh -- \
+         env FIXED=1 TTL={ttl} /usr/bin/python3 examples/servers/redis/redis_leader.py"
+    );
+    Ok(vec![
+        compare("drill --server", &format!("{REDIS} {down} {client}"))?,
+        compare("drill --server --leads", &format!("{REDIS} {pair}"))?,
+    ])
+}
+
+fn ttl(extent: Extent) -> u32 {
+    if extent == Extent::Quick { 4 } else { 10 }
+}
+
+fn compare(name: &str, arguments: &str) -> Result<Row> {
+    let mut turns = ["", "--jobs 1"].map(|jobs| -> Turn {
+        let words = shlex::split(&format!("drill {jobs} {arguments}"));
+        Box::new(move || Ok(vec![process::output(playdead(), words.as_ref().context("unbalanced quotes")?)?.1 / 1e3]))
+    });
+    // A drill takes minutes and mostly waits, so one run of each is enough.
+    let contest = Contest::without_warm_up(1, &mut turns)?;
+    Ok(Row::of(&contest, name, 0, 0, ("one job", 1)).unit("s"))
+}

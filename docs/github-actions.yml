@@ -25,7 +25,7 @@ jobs:
 
       # drill starts and removes its own cluster.
       - name: The service survives the loss of etcd
-        run: playdead drill --etcd --jobs 4 --every 500ms --out record --request ./works.sh -- ./service
+        run: playdead drill --etcd --out record --request ./works.sh -- ./service
 
       - name: Show the drill's summary
         if: always() && hashFiles('record/summary.md') != ''

@@ -27,7 +27,7 @@ const CLIENT: &str = "Client";
 const FILTERS: &str = "Traffic filters and safety checks";
 
 const EXAMPLES: &str = "Examples:
-  playdead drill --etcd --jobs 4 --every 500ms --request ./works.sh -- ./service
+  playdead drill --etcd --request ./works.sh -- ./service
   playdead drill --server 'redis-server --protected-mode no --dir $PLAYDEAD_WORK' \\
     --ttl 10s --leads ./is-leader.sh -- ./service
   playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client";
@@ -87,17 +87,15 @@ pub(crate) struct DrillArgs {
     /// Without this option, a slow shell command is started no faster than it ran in the round without a fault.
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "request", hide_short_help = true)]
     pub(crate) every: Option<Duration>,
-    /// Number of rounds to run at the same time [default: 1].
+    /// Number of rounds to run at the same time [default: automatic, or 1 with PEER].
     ///
-    /// Each round gets its own `--scope command`, so the fault must be in the namespace where COMMAND runs. The clients
-    /// must not bind the same port or share data. Cannot be used with --request or another scope.
+    /// With --server or the private cluster of --etcd, drill measures the first job and runs as many as fit on the
+    /// machine. Each job has its own server or cluster, copy of the service, loopback and `$PLAYDEAD_WORK`. Fixed ports
+    /// are fine, but fixed paths are not: if two jobs write the same file, drill falls back to one job. Several jobs of
+    /// --etcd add the round in-a-row, which finds damage that builds up. Your own etcd cluster allows only one job.
     ///
-    /// With --server or the private cluster of --etcd, --request is allowed. Each job has its own server or cluster,
-    /// copy of the service, loopback and `$PLAYDEAD_WORK`. Fixed ports are fine, but fixed paths are not, because one
-    /// copy could answer for another. Each copy sees only its job's rounds, so damage that builds up may show only with
-    /// one job. Your own etcd cluster allows only one job.
-    ///
-    /// With --leads, each job runs two or three copies, so use fewer jobs for a heavy service.
+    /// With PEER, each round gets its own `--scope command`, so the fault must be in the namespace where COMMAND runs.
+    /// The clients must not bind the same port or share data, and you cannot use --request or another scope.
     #[arg(short, long, value_name = "N", hide_short_help = true)]
     pub(crate) jobs: Option<NonZeroUsize>,
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "KIND", value_delimiter = ',')]

@@ -48,8 +48,8 @@ pub(crate) struct DrillServerArgs {
     /// drill relays the TCP port from the service's loopback in the private lab to this host's loopback. With
     /// 5433:db1:5432, the service reaches db1:5432 at 127.0.0.1:5433. Repeat the option, or separate ports with commas.
     ///
-    /// The forwarded server must accept connections when drill starts, and no fault affects it. All jobs share it, so
-    /// use `$PLAYDEAD_JOB`, which counts from 1, to give each job its own database.
+    /// The forwarded server must accept connections when drill starts, and no fault affects it. All jobs would share
+    /// it, so drill runs one. With --jobs, use `$PLAYDEAD_JOB`, which counts from 1, to give each job its own database.
     #[arg(long, value_name = "PORT", value_delimiter = ',', help_heading = SERVER, hide_short_help = true)]
     pub(crate) forward: Vec<Forward>,
 }

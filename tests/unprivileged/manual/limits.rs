@@ -25,6 +25,7 @@ const ROWS: &[(&str, &[&str])] = &[
     ("value from `pick`", &["scenario/steps/pick.rs MAX_VALUE_BYTES"]),
     ("A storm", &["scenario/storm/mod.rs MAX_FAULTS"]),
     ("request line", &["session_server/line.rs MAX_LINE_MIB << 20"]),
+    ("without its `id`", &["session_server/line.rs MAX_ENTRIES", "session_server/line.rs MAX_OBJECTS"]),
     ("`rebooted` tracks", &["nft/compile/mod.rs FILLED_SIZE", "nft/compile/mod.rs FRESH_LIFE"]),
     ("scope tracks", &["nft/compile/scope/flows.rs MAX_ELEMENTS / 2", "nft/compile/scope/flows.rs IDLE_TIMEOUT"]),
     ("queue of a `slow`", &["inject/slow/queue.rs MAX_BYTES"]),

@@ -4,6 +4,7 @@
 //! causes an event, and none is lost because its process has exited. A container has other mounts, and is not seen.
 //! Such marks do not report directories, links or removals.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
@@ -19,6 +20,8 @@ use procfs_core::process::MountInfo;
 use super::process::{self, has_own_root, mounts};
 use crate::id::ProcessId;
 
+/// A read that has left events in the queue returns at least this many.
+const FULL_READ: usize = 100;
 const DELETED: &str = " (deleted)";
 
 pub(crate) struct WriteWatch {
@@ -56,16 +59,19 @@ impl WriteWatch {
         Ok(namespace)
     }
 
-    /// The files written since the last call. One that has been renamed meanwhile has its new name.
-    pub(crate) fn take_written(&self) -> Result<Vec<PathBuf>> {
-        let mut written = Vec::new();
+    /// Adds the files written since the last call. One that has been renamed meanwhile has its new name.
+    pub(crate) fn take_written(&self, written: &mut BTreeSet<PathBuf>) -> Result<()> {
         loop {
             let events = match self.group.read_events() {
-                Err(Errno::EAGAIN) => return Ok(written),
+                Err(Errno::EAGAIN) => return Ok(()),
                 events => events.context("cannot read fanotify's events")?,
             };
             for file in events.iter().filter_map(FanotifyEvent::fd) {
                 written.extend(file_behind(Path::new(&format!("/proc/self/fd/{}", file.as_raw_fd()))));
+            }
+            // A command that writes in a loop would never leave the queue empty.
+            if events.len() < FULL_READ {
+                return Ok(());
             }
         }
     }

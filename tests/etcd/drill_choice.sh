@@ -85,6 +85,14 @@ END
 }
 
 # tier: slow
+test_a_path_that_only_one_job_uses_under_a_fault_ends_the_jobs() {
+  drill_by_default 0 "${on_redis[@]}" --down 3s --kinds dead-process,hung-process -- \
+    sh -c '[ "$PLAYDEAD_JOB" = 1 ] || date >/run/late; exec ./redis_clients.py sound'
+  grep -q 'run again with 1 job, because .* /run/late;' drill.log
+  holds '[.rounds[1:][].result] == ["skipped", "passed", "skipped", "passed"]'
+}
+
+# tier: slow
 test_a_starved_round_is_repeated_once_and_a_failed_one_never() {
   core=$(taskset -cp $$ | grep -oE '[0-9]+$')
   taskset -c "$core" sh -c 'while :; do :; done' &
@@ -114,6 +122,14 @@ test_damage_that_builds_up_shows_with_a_job_for_each_round() {
   results_are 'dead-process:passed dead-host:passed no-quorum:passed in-a-row:failed'
   holds '.rounds[-1] | .code == "worn-out" and (.reasons[0] | contains("dead-process, dead-host, no-quorum"))'
   grep -A1 'name="in-a-row"' record/junit.xml | grep -q '<failure'
+}
+
+# tier: extra
+test_a_failure_that_has_its_own_round_is_reported_once() {
+  drill 3 --etcd --jobs 4 --every 1s --down 8s --kinds dead-process,dead-host,no-quorum --request ./works.sh -- \
+    ./agent.py --defect no-leader-requirement
+  results_are 'dead-process:passed dead-host:passed no-quorum:failed'
+  holds '.rounds[-1].code == "fails-alone" and (.failed | length == 1)'
 }
 
 # breaks_the_cluster COMMAND...: runs it during the failure. The agent alone would fail that round.

@@ -2,8 +2,10 @@
 //!
 //! It must stay on one thread, whose ID names the cgroup of its service.
 
-use std::sync::{Arc, OnceLock};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
+use std::time::Duration;
 
 use anyhow::{Error, Result, anyhow};
 
@@ -16,13 +18,16 @@ use crate::cleanup::cancel::CancelToken;
 use crate::drill::lab::Etcd;
 use crate::drill::options::{BASELINE_KIND, NO_FAULT};
 use crate::drill::service::Setup;
-use crate::drill::stage::{Job, Step, StepEnd};
+use crate::drill::stage::{Job, RoundEnd, Step, StepEnd};
 use crate::error::{Missing, Usage, is_of};
 use crate::fault::joined;
-use crate::linux::thread::start_in;
+use crate::linux::thread::{lock, start_in};
+use crate::record::outcome::Outcome;
+use crate::record::{EtcdRound, RoundReport};
 
-const SHARED_FILES_ADVICE: &str = "with --jobs, several copies of the service run at once; if they share a fixed path, \
-     move it into $PLAYDEAD_WORK, or omit --jobs";
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const SHARED_FILES_ADVICE: &str = "several copies of the service run at once; if they share a fixed path, move it into \
+     $PLAYDEAD_WORK, or use --jobs 1";
 
 /// Dropping it removes its private cluster, but not its work directory.
 pub(super) struct Lab {
@@ -36,16 +41,21 @@ pub(super) struct Pass<'a> {
     rounds: &'a [Round],
     /// Set by the first job that has seen how many members the service uses.
     shares: OnceLock<Vec<Vec<Round>>>,
+    /// How each round has ended.
+    ends: Mutex<BTreeMap<&'static str, RoundEnd>>,
+    /// Each running job holds a clone, beside this one.
+    running: Arc<()>,
 }
 
 impl<'a> Pass<'a> {
     pub(super) fn new(drill: &'a EtcdDrill, rounds: &'a [Round]) -> Self {
-        Self { drill, rounds, shares: OnceLock::new() }
+        Self { drill, rounds, shares: OnceLock::new(), ends: Mutex::default(), running: Arc::default() }
     }
 
     /// Returns the error of the job's cleanup.
     pub(super) fn run(&self, job: Job) -> Result<()> {
         let stage = job.jobs.stage;
+        let _running = Arc::clone(&self.running);
         let step = job.without_fault();
         let lab = match self.prepare_lab(job) {
             Ok(lab) => lab,
@@ -96,18 +106,38 @@ impl<'a> Pass<'a> {
 
         let share = &self.shares.get_or_init(|| self.split(job, members_in_use))[job.number - 1];
         rounds.assign(share.iter().map(|(_, plan)| *plan).collect());
-        let mut previous = None;
+        let mut just_passed = None;
         for &(number, plan) in share {
-            let run_turn = |step: &Step| job.run_step(setup, step, |context| rounds.run(Some(plan), context));
-            is_set_aside = is_set_aside || !run_named(job, number, plan.name, run_turn);
             if is_set_aside {
-                // This round was to show any late damage from the previous one.
-                for round in previous.into_iter().chain([number]) {
-                    job.jobs.set_aside(round);
-                }
+                job.jobs.set_aside(number);
+                continue;
             }
-            previous = Some(number);
+            let end = job.run_turns(number, plan.name, plan.name, |step| {
+                let end = job.run_step(setup, step, |context| {
+                    let report = rounds.run(Some(plan), context)?;
+                    Ok(self.skip_known_failure(job, report))
+                });
+                name_in_error(job, end)
+            });
+            lock(&self.ends).insert(plan.name, end);
+            is_set_aside = end == RoundEnd::SetAside;
+            // This round was to show any late damage from the previous one.
+            if is_set_aside && let Some(previous) = just_passed {
+                job.jobs.set_aside(previous);
+            }
+            just_passed = if end == RoundEnd::Passed { Some(number) } else { None };
         }
+    }
+
+    /// `in-a-row` adds nothing if the service has broken in a failure whose own round fails the drill.
+    fn skip_known_failure(&self, job: Job, report: RoundReport) -> RoundReport {
+        let Some(EtcdRound { outcome: Outcome::WornOut { failures, .. }, .. }) = &report.etcd else { return report };
+        let Some(&last) = failures.last() else { return report };
+
+        let has_other_jobs = || Arc::strong_count(&self.running) > 2;
+        while !lock(&self.ends).contains_key(last) && has_other_jobs() && job.jobs.stage.cancel.sleep(POLL_INTERVAL) {}
+        let has_failed_alone = lock(&self.ends).get(last) == Some(&RoundEnd::NotPassed);
+        if has_failed_alone { report.with_outcome(Outcome::FailsAlone(last)) } else { report }
     }
 
     fn split(&self, job: Job, members_in_use: usize) -> Vec<Vec<Round>> {
@@ -134,11 +164,6 @@ impl Job<'_> {
         let title = if self.jobs.count() > 1 { format!("{NO_FAULT} (job {})", self.number) } else { NO_FAULT.into() };
         self.jobs.stage.next_step(1, BASELINE_KIND, title)
     }
-}
-
-/// Returns false if the round has to wait for the second pass.
-fn run_named(job: Job, number: usize, name: &'static str, mut run_turn: impl FnMut(&Step) -> StepEnd) -> bool {
-    job.run_turns(number, name, name, |step| name_in_error(job, run_turn(step)))
 }
 
 fn name_in_error(job: Job, mut end: StepEnd) -> StepEnd {

@@ -51,7 +51,8 @@ static ONLY_BY_NAME: &[Plan] = &[
     row("restore", All, &[Snapshot], Node(Kill), &[Restore, Apply(Start), AwaitQuorum], Recovery, "the cluster is restored from an older snapshot"),
 ];
 
-/// Joins the rounds when jobs share them, and cannot be named. `round/series.rs` runs it, and reads only its name.
+/// Joins the rounds when jobs share them, and cannot be named. `round/series.rs` runs it instead of these steps, which
+/// only say what it needs of the cluster.
 pub(crate) static IN_A_ROW: Plan =
     row("in-a-row", All, &[], Roll, &[Heal], Recovery, "one run of the service gets each failure briefly");
 

@@ -112,7 +112,8 @@ pub(crate) fn describe_verdict(
     if result == RunResult::Unmet {
         let unmet = rows.iter().filter(|row| row.fails_drill());
         let rounds: BTreeSet<_> = unmet.filter(|row| !is_after_stop(row)).map(|row| row.kind).collect();
-        let planned = planned + usize::from(rows.iter().any(|row| row.kind == IN_A_ROW.name));
+        let planned = planned
+            + usize::from(rows.iter().any(|row| row.kind == IN_A_ROW.name && row.result != RoundResult::Skipped));
         verdict = format!("{} of {planned} rounds did not pass", rounds.len());
     }
     verdict.push_str(&describe_accepted(rows, accepted));

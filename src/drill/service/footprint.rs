@@ -3,12 +3,12 @@
 //! A temporary file whose name only looks random is taken for private at first. It still counts as shared once a second
 //! job writes it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::mem::take;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, Mutex};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Result;
 use regex::Regex;
@@ -32,13 +32,16 @@ const CACHES: [&str; 9] = [
 ];
 /// The same for Podman's database and locks.
 const ENGINE_FILES: [&str; 5] = ["/containers/", "/libpod", "/crun/", "/runc/", "/podman"];
+/// A younger temporary file may be about to be removed.
+const SHORT_LIFE: Duration = Duration::from_secs(1);
 const TEMPORARY_DIRECTORIES: [&str; 3] = ["/tmp", "/var/tmp", "/dev/shm"];
 
 /// The default names of mktemp, and of Python's and Rust's tempfile.
 static TEMPLATE_NAME: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"^\.?tmp\.?\w{6}").expect("the pattern is valid"));
 /// A part of a fixed name: a few characters, or words and at most a port.
-static WORDS: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"^(.{0,4}|([A-Z]?[a-z]{2,}|[A-Z]{2,})+\d{0,4})$").expect("the pattern is valid"));
+static WORDS: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"^(.{0,4}|([A-Z][a-z])?([A-Z]?[a-z]{2,}|[A-Z]{2,})+\d{0,4})$").expect("the pattern is valid")
+});
 
 #[derive(Default)]
 pub(crate) struct Footprint {
@@ -52,7 +55,8 @@ pub(crate) struct Footprint {
 
 #[derive(Default)]
 struct Seen {
-    written: BTreeSet<PathBuf>,
+    /// Each with the time of its first write.
+    written: BTreeMap<PathBuf, Instant>,
     blind_spot: Option<String>,
     starved: Duration,
 }
@@ -93,13 +97,18 @@ impl Footprint {
 
     fn read_writes(&self) {
         if let Some(watch) = &self.watch {
-            self.add_paths(self.or_blind(watch.take_written()).unwrap_or_default());
+            let mut written = BTreeSet::new();
+            self.or_blind(watch.take_written(&mut written));
+            self.add_paths(written);
         }
     }
 
     fn add_paths(&self, paths: impl IntoIterator<Item = PathBuf>) {
         let outside: Vec<_> = paths.into_iter().filter(|path| !self.is_harmless(path)).collect();
-        lock(&self.seen).written.extend(outside);
+        let written = &mut lock(&self.seen).written;
+        for path in outside {
+            written.entry(path).or_insert_with(Instant::now);
+        }
     }
 
     fn is_harmless(&self, path: &Path) -> bool {
@@ -113,9 +122,21 @@ impl Footprint {
     }
 
     /// The files outside the work directories that the commands have written.
-    pub(crate) fn written(&self) -> BTreeSet<PathBuf> {
+    pub(crate) fn written(&self) -> Vec<PathBuf> {
         self.read_writes();
-        lock(&self.seen).written.clone()
+        lock(&self.seen).written.keys().cloned().collect()
+    }
+
+    /// One of those that the same commands would also write in another job. `start` is that of the drill.
+    pub(crate) fn find_fixed_path(&self, start: SystemTime) -> Option<PathBuf> {
+        self.read_writes();
+        for (path, first_write) in lock(&self.seen).written.clone() {
+            let may_be_private = first_write.elapsed() < SHORT_LIFE || is_gone_or_random(&path, start);
+            if !is_in_temporary_directory(&path) || !may_be_private {
+                return Some(path);
+            }
+        }
+        None
     }
 
     /// Why writes may be missing.
@@ -129,13 +150,13 @@ impl Footprint {
     }
 }
 
-/// Whether the file is in a directory for temporary files, and is either gone or has a random name. A directory that is
-/// older than `start` is the same for all jobs, whatever its name.
-pub(crate) fn is_temporary(path: &Path, start: SystemTime) -> bool {
+fn is_in_temporary_directory(path: &Path) -> bool {
     let own = std::env::temp_dir().canonicalize().unwrap_or(std::env::temp_dir());
-    if !path.starts_with(own) && !TEMPORARY_DIRECTORIES.iter().any(|directory| path.starts_with(directory)) {
-        return false;
-    }
+    path.starts_with(own) || TEMPORARY_DIRECTORIES.iter().any(|directory| path.starts_with(directory))
+}
+
+/// A directory that is older than `start` is the same for all jobs, whatever its name.
+fn is_gone_or_random(path: &Path, start: SystemTime) -> bool {
     let is_new = |path: &&Path| path.metadata().and_then(|file| file.created()).is_ok_and(|time| time >= start);
     let mut new_names = path.ancestors().take_while(is_new).filter_map(Path::file_name);
     !path.exists() || new_names.any(|name| looks_random(&name.to_string_lossy()))
@@ -169,11 +190,10 @@ mod tests {
         let directory = tempfile::Builder::new().prefix("tmp.abcdef").tempdir().unwrap();
         let file = directory.path().join("state");
         let later = SystemTime::now() + Duration::from_secs(60);
-        assert!(is_temporary(&file, later));
+        assert!(is_gone_or_random(&file, later));
 
         File::create(&file).unwrap();
-        assert!(is_temporary(&file, SystemTime::UNIX_EPOCH));
-        assert!(!is_temporary(&file, later));
-        assert!(!is_temporary(Path::new("/srv/gone-41877"), SystemTime::UNIX_EPOCH));
+        assert!(is_gone_or_random(&file, SystemTime::UNIX_EPOCH));
+        assert!(!is_gone_or_random(&file, later));
     }
 }

@@ -23,7 +23,7 @@ pub(super) use self::checks::Check;
 pub(super) use self::client::Client;
 pub(crate) use self::container::{ContainerCommand, EngineName, Placement};
 pub(super) use self::container::{OPTIONS_VARIABLE, OPTIONS_WITHOUT_ENGINE};
-pub(super) use self::footprint::{Footprint, is_temporary};
+pub(super) use self::footprint::Footprint;
 pub(super) use self::log::Log;
 pub(super) use self::messages::Messages;
 pub(super) use self::process::{CheckRun, Launcher, Party};

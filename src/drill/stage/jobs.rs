@@ -14,9 +14,11 @@ use anyhow::Result;
 use super::capacity::{self, Fit, Reading};
 use super::results::Stage;
 use crate::cleanup::cancel::CancelToken;
-use crate::drill::service::{Footprint, Setup, is_temporary};
+use crate::drill::service::{Footprint, Setup};
 use crate::linux::thread::{at_once, lock};
 use crate::record::Event;
+
+const MOVE_ADVICE: &str = "to run several jobs, move the file into $PLAYDEAD_WORK";
 
 /// How many jobs a drill wants.
 #[derive(Clone, Copy)]
@@ -55,7 +57,8 @@ struct State {
     footprints: BTreeMap<usize, Arc<Footprint>>,
     /// The first job that has written each file.
     writers: BTreeMap<PathBuf, usize>,
-    shared_file: Option<PathBuf>,
+    /// Why the jobs could answer for each other.
+    sharing: Option<String>,
     /// The numbers of the rounds for the second pass.
     set_aside: BTreeSet<usize>,
     needs_one_job: bool,
@@ -89,8 +92,8 @@ impl<'a> Jobs<'a> {
             let second = Self { is_second_pass: true, ..Self::new(stage, Wanted::Exactly(fewer), rounds.len()) };
             stage.record.note(format!(
                 "repeating {} with {}",
-                count(rounds.len(), "round"),
-                count(second.count(), "job")
+                plural(rounds.len(), "round"),
+                plural(second.count(), "job")
             ));
             run_pass(&second, &rounds);
         }
@@ -180,34 +183,49 @@ impl<'a> Jobs<'a> {
         lock(&self.state).needs_one_job = true;
     }
 
-    /// A file that two jobs have written so far.
-    pub(super) fn find_shared_file(&self) -> Option<PathBuf> {
-        let State { footprints, writers, shared_file, needs_one_job, .. } = &mut *lock(&self.state);
-        for (job, footprint) in footprints {
-            for path in footprint.written() {
-                let first_writer = writers.entry(path.clone()).or_insert(*job);
-                if first_writer != job && shared_file.is_none() {
-                    let text = format!("two jobs have written {}; move it into $PLAYDEAD_WORK", path.display());
-                    self.stage.record.note(text);
-                    *shared_file = Some(path);
-                    *needs_one_job = true;
-                }
+    /// Why the jobs could have answered for each other so far. The rest of the drill then has one job.
+    pub(super) fn detect_sharing(&self) -> Option<String> {
+        let state = &mut *lock(&self.state);
+        if self.count() > 1 && state.sharing.is_none() {
+            state.sharing = state.find_second_writer();
+            // A copy may also read what only another one writes.
+            if self.is_automatic && state.sharing.is_none() {
+                state.sharing = state.footprints.values().find_map(|footprint| self.find_obstacle(footprint));
+            }
+            if let Some(reason) = &state.sharing {
+                self.stage.record.note(format!("the unfinished rounds will run again with 1 job, because {reason}"));
+                state.needs_one_job = true;
             }
         }
-        shared_file.clone()
+        state.sharing.clone()
+    }
+
+    fn find_obstacle(&self, footprint: &Footprint) -> Option<String> {
+        if let Some(path) = footprint.find_fixed_path(self.start) {
+            return Some(format!("jobs would share the written file {}; {MOVE_ADVICE}", path.display()));
+        }
+        Some(format!("drill cannot see whether jobs would share files: {}", footprint.blind_spot()?))
     }
 
     fn choose(&self, setup: &Setup, readings: [&Reading; 3]) -> Fit {
-        if let Some(path) = setup.footprint.written().iter().find(|path| !is_temporary(path, self.start)) {
-            let advice = "to run several, move it into $PLAYDEAD_WORK";
-            return Fit { jobs: 1, reason: format!("jobs would share the written file {}; {advice}", path.display()) };
+        if let Some(reason) = self.find_obstacle(&setup.footprint) {
+            return Fit { jobs: 1, reason };
         }
-        if let Some(problem) = setup.footprint.blind_spot() {
-            return Fit { jobs: 1, reason: format!("drill cannot see whether jobs would share files: {problem}") };
-        }
-
         let fit = capacity::fit(readings, setup.etcd.is_some(), setup.options.limits.timeout);
         if fit.jobs < self.most { fit } else { Fit { jobs: self.most, reason: "more would not be faster".into() } }
+    }
+}
+
+impl State {
+    fn find_second_writer(&mut self) -> Option<String> {
+        for (job, footprint) in &self.footprints {
+            for path in footprint.written() {
+                if self.writers.entry(path.clone()).or_insert(*job) != job {
+                    return Some(format!("two jobs have written {}; {MOVE_ADVICE}", path.display()));
+                }
+            }
+        }
+        None
     }
 }
 
@@ -231,17 +249,22 @@ impl Job<'_> {
             && let [before, working] = &lock(&self.jobs.readings)[..]
         {
             let Fit { jobs, reason } = self.jobs.choose(setup, [before, working, &Reading::take(setup.lab.as_deref())]);
-            self.jobs.stage.record.note(format!("running {}, because {reason}", count(jobs, "job")));
+            self.jobs.stage.record.note(format!("running {}, because {reason}", plural(jobs, "job")));
             self.jobs.set_count(jobs);
         }
     }
 
     /// From now on, the files that its commands write count as this job's.
     pub(super) fn use_setup(self, setup: &Setup) {
+        if !self.jobs.is_automatic
+            && let Some(problem) = setup.footprint.blind_spot()
+        {
+            self.jobs.stage.record.note(format!("drill cannot see whether the jobs share files: {problem}"));
+        }
         lock(&self.jobs.state).footprints.insert(self.number, Arc::clone(&setup.footprint));
     }
 }
 
-fn count(number: usize, noun: &str) -> String {
+fn plural(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

@@ -26,4 +26,6 @@ pub(super) use self::diagnosis::Symptoms;
 pub(super) use self::execution::{Execution, MAX_STARTS, is_overdue};
 pub(super) use self::jobs::{Job, Jobs, Wanted};
 pub(super) use self::results::{Stage, Step, StepEnd};
+pub(super) use self::review::Conclusive;
 pub(super) use self::steps::Steps;
+pub(super) use self::turns::RoundEnd;

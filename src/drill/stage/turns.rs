@@ -15,27 +15,36 @@ use crate::record::{Event, RoundReport};
 use crate::recorded_run::faults::Faults;
 use crate::recorded_run::{Failure, RunContext};
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RoundEnd {
+    Passed,
+    NotPassed,
+    /// It waits for the second pass.
+    SetAside,
+}
+
 impl Job<'_> {
-    /// Runs the turns of a round. Returns false if it has to wait for the second pass.
     pub(crate) fn run_turns(
         self,
         round: usize,
         kind: &'static str,
         title: &str,
         mut run_turn: impl FnMut(&Step) -> StepEnd,
-    ) -> bool {
+    ) -> RoundEnd {
         let stage = self.jobs.stage;
-        let mut has_pending_turn = true;
-        let mut is_set_aside = self.jobs.can_repeat() && self.jobs.find_shared_file().is_some();
-        while has_pending_turn && !is_set_aside && !stage.has_ended() {
+        let mut is_set_aside = self.jobs.can_repeat() && self.jobs.detect_sharing().is_some();
+        while !is_set_aside && !stage.has_ended() {
             let end = run_turn(&stage.next_step(round, kind, title.into()));
-            StepEnd { has_pending_turn, is_set_aside, .. } = end;
+            let has_pending_turn = end.has_pending_turn;
+            let has_failed = end.failed.is_some();
+            is_set_aside = end.is_set_aside;
             stage.add(end);
+            if !has_pending_turn {
+                return if has_failed { RoundEnd::NotPassed } else { RoundEnd::Passed };
+            }
         }
-        if is_set_aside {
-            self.jobs.set_aside(round);
-        }
-        !is_set_aside
+        self.jobs.set_aside(round);
+        RoundEnd::SetAside
     }
 
     /// Does nothing once the drill has ended. The caller must [`add`](Stage::add) the result.

@@ -8,6 +8,7 @@ use crate::record::RoundResult::{self, Failed, Passed, Skipped, Untested};
 
 /// The code of a `both-forgotten` whose copies keep no connection. That round is skipped unless the user has named it.
 pub(crate) const NO_CONNECTION: &str = "no-connection";
+pub(crate) const PAUSED: &str = "paused";
 pub(crate) const TWO_LEADERS: &str = "two-leaders";
 
 #[derive(Debug, Clone, PartialEq)]

@@ -4,7 +4,6 @@ mod conclusion;
 mod wording;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use derive_more::Display;
@@ -12,7 +11,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_with::SerializeDisplay;
 
 pub(crate) use self::conclusion::{
-    Conclusion, NO_CONNECTION, TWO_LEADERS, failed, nonzero_seconds, passed, seconds, server_down, untested,
+    Conclusion, NO_CONNECTION, PAUSED, TWO_LEADERS, failed, nonzero_seconds, passed, seconds, server_down, untested,
     untested_by_client,
 };
 use super::RoundResult;
@@ -84,6 +83,8 @@ pub(crate) enum Outcome {
     },
     /// The same for a working service, if another member's turn tests the round.
     NotUsed,
+    /// `in-a-row` has ended at a failure whose own round has not passed either.
+    FailsAlone(&'static str),
     /// The round would erase the data of the member that this describes.
     VolatileData(String),
     Cached(CacheSign),
@@ -109,8 +110,8 @@ pub(crate) enum Outcome {
     Paused(Duration),
     /// For how long the service has waited for a core.
     Starved(Duration),
-    /// Two jobs have written this file.
-    SharedFile(PathBuf),
+    /// With the reason why jobs could have answered for each other.
+    SharedFile(String),
     /// A member of the private cluster has exited unasked, or its disk is full.
     BrokenLab(String),
 

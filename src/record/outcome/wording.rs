@@ -3,7 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::conclusion::{Conclusion, failed, nonzero_seconds, passed, seconds, skipped, untested, untested_by_client};
+use super::conclusion::{
+    Conclusion, PAUSED, failed, nonzero_seconds, passed, seconds, skipped, untested, untested_by_client,
+};
 use super::{Breach, CacheSign, Cause, CheckKind, Lapse, Note, Outcome, Shortage};
 
 const WRITE_AND_WAIT: &str = "use a --request that needs etcd, such as a script that writes a key with etcdctl and waits until the service shows it";
@@ -50,9 +52,10 @@ impl Outcome {
                 failed("not-recovered", "did not recover in time").reason(lapse_reason(lapse, *limit)).hint(cause_hint(cause))
             }
             Self::Endured(count) => passed(format!("works after {count} brief failures")),
+            Self::FailsAlone(round) => skipped("fails-alone", format!("{round} did not pass either")),
             Self::WornOut { failures, damage } => failed("worn-out", format!("broke after {}", failures.last().unwrap_or(&"")))
                 .reason(format!("one run of the service went through {}; then {damage}", failures.join(", ")))
-                .hint("if that failure's own round passes, the damage builds up; --jobs 1 runs all rounds on one run"),
+                .hint("the damage builds up over several failures; with --jobs 1, one copy goes through all rounds"),
             Self::LateDamage { round, damage } => failed("late-damage", format!("broke after {round}"))
                 .reason(format!("between {round} and this round's fault, {damage}"))
                 .hint("the damage appeared late; to see it in the round that caused it, increase --settle"),
@@ -113,15 +116,15 @@ impl Outcome {
                 .hint("set a connect timeout; if no work waits for this connect, add --stuck-within 3m"),
             Self::CheckNotRun(check) => untested("check-not-run", "a check did not run")
                 .reason(format!("{} gave no result while it had to succeed", check.option())),
-            Self::Paused(time) => untested("paused", "drill itself was paused")
+            Self::Paused(time) => untested(PAUSED, "drill itself was paused")
                 .reason(format!("drill itself was paused for {}, which could have decided this round", seconds(*time)))
                 .hint("drill was stopped or the machine is overloaded; repeat the round with --kinds"),
             Self::Starved(time) => untested("starved", "the service was starved of CPU")
                 .reason(format!("the service waited {} for a core, which could have decided this round", seconds(*time)))
                 .hint("the machine is overloaded; repeat the round with --kinds"),
-            Self::SharedFile(path) => untested("shared-file", "jobs shared a file")
-                .reason(format!("two jobs wrote {}, so one copy could have answered for another", path.display()))
-                .hint("move the file into $PLAYDEAD_WORK, or use --jobs 1"),
+            Self::SharedFile(reason) => untested("shared-file", "jobs may have shared a file")
+                .reason(format!("one copy could have answered for another, because {reason}"))
+                .hint("repeat the round with --jobs 1"),
             Self::BrokenLab(damage) => untested("etcd-unhealthy", "the private cluster broke")
                 .reason(damage)
                 .hint("check the free memory and disk space, and repeat the round with --kinds"),

@@ -95,6 +95,7 @@ enum Condition {
 /// The members that get a turn in the current round.
 #[derive(Clone, Default)]
 struct Turns {
+    round: &'static str,
     pending: Vec<String>,
     done: Vec<String>,
     has_passed: bool,
@@ -177,6 +178,12 @@ impl<'a> EtcdRounds<'a> {
             Some(client) => client,
             none => none.insert(self.state.start_client(context)?),
         };
+        // A round can also end after `conclude`, because it was starved.
+        let round = plan.map_or(BASELINE_KIND, |plan| plan.name);
+        if self.state.turns.round != round {
+            self.state.turns = Turns { round, ..Turns::default() };
+        }
+
         let execution = Execution::new(context, &context.setup.options, client, &[]);
         let report = match plan {
             Some(plan) => Turn { execution, state: &mut self.state, plan }.run()?,

@@ -4,9 +4,10 @@
 
 use std::time::{Duration, Instant};
 
-use super::warm_up::majority_without;
+use super::warm_up::{MAX_STRAY_ERRORS, majority_without};
 use super::{Stop, Turn};
 use crate::drill::etcd::plan::{Demand, Effect, Plan, Victims};
+use crate::inject::Verdict;
 use crate::record::RoundReport;
 use crate::record::outcome::{Outcome, seconds};
 
@@ -60,11 +61,15 @@ impl Turn<'_, '_> {
         self.cause_failure(rules, victims)?;
 
         let start = self.execution.client.now();
+        if plan.fault_kind().is_some() {
+            self.await_hit()?;
+        }
         let has_failed_over = plan.demand != Demand::Failover || self.await_successes(limits.for_gaps())?;
         self.execution.wait(|_, now| now > start + BRIEF)?;
         for &step in plan.end {
             self.execute(step, victims)?;
         }
+        self.require_lasting_faults()?;
         if !has_failed_over {
             let limit = seconds(limits.for_gaps());
             return Ok(Some(format!("the service did not work without {} for {limit}", victims.join(", "))));
@@ -85,6 +90,27 @@ impl Turn<'_, '_> {
             self.state.forgive_always(self.execution.client);
         }
         Ok(self.find_late_damage(working_since))
+    }
+
+    /// A service that rarely uses etcd would miss a brief fault. One that misses it anyway is left to the other rounds.
+    fn await_hit(&mut self) -> Result<(), Stop> {
+        let options = self.execution.options;
+        let name = options.request.name.as_ref().map_or_default(ToString::to_string);
+        let deadline = self.execution.client.now() + options.down;
+        while self.execution.context.faults.hits(&name)?.packets.total() == 0 && self.execution.client.now() < deadline
+        {
+            self.observe_for(POLL_INTERVAL)?;
+        }
+        Ok(())
+    }
+
+    fn require_lasting_faults(&self) -> Result<(), Stop> {
+        for evidence in self.execution.context.faults.healed_evidence() {
+            if matches!(evidence.verdict(), Verdict::EndedEarly | Verdict::Lost) {
+                return Err(Outcome::Inconclusive { reasons: evidence.problems("the fault"), hint: None }.into());
+            }
+        }
+        Ok(())
     }
 
     fn choose_victims(&mut self, plan: &Plan) -> Vec<String> {
@@ -127,11 +153,19 @@ impl Turn<'_, '_> {
     fn find_lasting_damage(&mut self, working_since: Duration) -> Result<Option<String>, Stop> {
         self.execution.phase("healed; watching the service");
         let limits = self.execution.options.limits;
+        let now = self.execution.client.now();
+        let is_steady = self.wait_until_working(now, limits.for_recovery())?.is_some();
+        let (_, earlier_errors) = self.log().trace.counts();
         self.observe_for(limits.for_gaps())?;
         if let Some(damage) = self.find_late_damage(working_since) {
             return Ok(Some(damage));
         }
-        if !self.await_successes(limits.for_gaps())? {
+
+        let errors = self.log().trace.counts().1 - earlier_errors;
+        if errors > MAX_STRAY_ERRORS {
+            return Ok(Some(format!("the service had {errors} errors without a fault: {}", self.last_error())));
+        }
+        if !is_steady || !self.await_successes(limits.for_gaps())? {
             return Ok(Some(format!("the service stopped working: {}", self.last_error())));
         }
         let has_all = self.wait_for_counts(limits.for_recovery())?;

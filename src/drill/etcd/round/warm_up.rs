@@ -16,7 +16,7 @@ use crate::record::MemberRoles;
 use crate::record::outcome::Outcome;
 
 /// More errors in one warm-up are damage from the previous round.
-const MAX_STRAY_ERRORS: u64 = 2;
+pub(super) const MAX_STRAY_ERRORS: u64 = 2;
 
 impl Turn<'_, '_> {
     /// Returns the time since which the service has worked.

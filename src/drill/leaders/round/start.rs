@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Error, Result, anyhow, bail, ensure};
+use anyhow::{Context, Error, Result, bail, ensure};
 
 use super::PairRound;
 use super::coordinator::RunningCoordinator;
@@ -12,7 +12,7 @@ use super::copy::ServiceCopy;
 use super::waits::PairState;
 use crate::drill::lab::{History, LeaseId};
 use crate::drill::leaders::judge::{CopyRecording, MIN_TERM, NotReady};
-use crate::drill::stage::{Steps, Symptoms};
+use crate::drill::stage::{Conclusive, Steps, Symptoms};
 use crate::error::Usage;
 
 const FIRST: usize = 0;
@@ -202,8 +202,8 @@ impl PairRound<'_> {
 }
 
 fn both_lead() -> Error {
-    anyhow!(
+    Error::new(Conclusive(
         "both copies lead without a fault; check that --leads fails on a standby, and that each copy uses its own name \
-         ($PLAYDEAD_COPY) and directory ($PLAYDEAD_WORK)"
-    )
+         ($PLAYDEAD_COPY) and directory ($PLAYDEAD_WORK)",
+    ))
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -84,10 +84,11 @@ fn holds_files(mount: &MountInfo) -> bool {
     mount.mount_options.contains_key("rw") && !is_empty && (!is_of_kernel || path.starts_with("/dev/shm"))
 }
 
-/// The path of the regular file that this link in `/proc/PID/fd` stands for.
+/// The path of the regular file or FIFO that this link in `/proc/PID/fd` stands for.
 fn file_behind(link: &Path) -> Option<PathBuf> {
     let path = fs::read_link(link).ok()?;
-    let is_file = path.is_absolute() && fs::metadata(link).ok()?.is_file();
+    let kind = fs::metadata(link).ok()?.file_type();
+    let is_file = path.is_absolute() && (kind.is_file() || kind.is_fifo());
     if !is_file || path.starts_with("/proc") || path.starts_with("/sys") {
         return None;
     }

@@ -25,6 +25,9 @@ test_a_fixed_path_means_one_job() {
   mkdir /run/fixed
   choice_beside "1 job, .* $PWD/state; .*PLAYDEAD_WORK" 'date >state'
   choice_beside '1 job, .* /run/fixed/renamed;' 'new=$(mktemp /run/fixed/XXXXXX); date >"$new"; mv "$new" /run/fixed/renamed'
+  choice_beside "1 job, .* $PWD/current;" 'ln -s 42 current'
+  choice_beside '1 job, .* /run/fixed/fifo;' 'mkfifo /run/fixed/fifo; exec 8<>/run/fixed/fifo'
+  choice_beside '1 job, because damage can build up' 'date >"$PLAYDEAD_WORK/spool"'
   choice_beside '1 job, .* /run/fixed/lock;' 'exec 9>/run/fixed/lock'
   choice_beside '1 job, .* /run/fixed/socket;' \
     "python3 -c 'import socket, time; s = socket.socket(socket.AF_UNIX); s.bind(\"/run/fixed/socket\"); time.sleep(99)' &"
@@ -37,9 +40,10 @@ test_a_fixed_path_means_one_job() {
 
 # tier: slow
 test_caches_and_temporary_files_cost_no_job() {
-  choice_beside '[2-7] jobs' 'date >"$(mktemp)"; date >"$(mktemp -d)/state"; date >"$PLAYDEAD_WORK/state"
+  choice_beside '[2-7] jobs' 'date >"$(mktemp)"; date >"$(mktemp -d)/state"
     env -u PYTHONDONTWRITEBYTECODE -u PYTHONPYCACHEPREFIX python3 -c "import agent"'
   test -d __pycache__
+  choice_is '[2-9] jobs' --etcd --leads ./is-leader.sh -- sh -c 'date >"$PLAYDEAD_WORK/state"; exec ./agent.py'
   rm -r "${TMPDIR:?}"/tmp.*
 }
 
@@ -72,7 +76,7 @@ try:
 finally:
     time.sleep(300)
 END
-  options=("${on_redis[@]}" --down 3s --timeout 5s --kinds dead-process,start-alone
+  options=("${on_redis[@]}" --down 3s --timeout 5s --kinds 'dead-process,start-alone'
     --request 'test -n "$(find fresh -newermt "-1 seconds")"' -- python3 stuck.py)
   drill_by_default 3 "${options[@]}"
   grep -q "running 1 job, .* $PWD/fresh" drill.log
@@ -90,6 +94,14 @@ test_a_path_that_only_one_job_uses_under_a_fault_ends_the_jobs() {
     sh -c '[ "$PLAYDEAD_JOB" = 1 ] || date >/run/late; exec ./redis_clients.py sound'
   grep -q 'run again with 1 job, because .* /run/late;' drill.log
   holds '[.rounds[1:][].result] == ["skipped", "passed", "skipped", "passed"]'
+}
+
+# tier: extra
+test_a_directory_that_serves_as_a_lock_does_not_fail_a_sound_client() {
+  drill_by_default 0 "${on_redis[@]}" --down 8s --timeout 5s --kinds hung-process,dead-host -- \
+    sh -c 'mkdir lock || exit; trap "rmdir lock" EXIT; trap exit TERM; ./redis_clients.py sound & wait'
+  results_are 'hung-process:passed dead-host:passed'
+  grep -q 'repeating 1 round with 1 job' drill.log
 }
 
 # tier: slow

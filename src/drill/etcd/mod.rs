@@ -182,6 +182,9 @@ impl EtcdDrill {
             None if has_series => Wanted::AtMost(useful_jobs(&rounds)),
             None => Wanted::Exactly(1),
         };
+        if self.options.jobs.is_none() && !has_series && rounds.len() > 1 {
+            stage.record.note("running 1 job, because damage can build up over these few rounds".into());
+        }
         Jobs::run(stage, wanted, rounds, |jobs, rounds| {
             let pass = Pass::new(self, rounds);
             jobs.start_all(|job| pass.run(job));

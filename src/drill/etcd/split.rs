@@ -14,14 +14,15 @@ pub(super) const MAX_TURNS: usize = 3;
 // The usual lengths with the default limits, in seconds.
 const TURN: usize = 26;
 const START_ROUND: usize = 33;
-const SERIES: usize = 41;
+/// Less the head start of the first job, which gets it.
+const SERIES: usize = 52;
 /// Before a start round, drill watches the old run for the late damage of an earlier round.
 const LATE_DAMAGE: usize = 15;
 
 /// Gives each round, longest first, to the job that is then the shortest.
 pub(super) fn split_rounds(rounds: &[Round], jobs: usize, members_in_use: usize) -> Vec<Vec<Round>> {
     let mut longest_first = rounds.to_vec();
-    longest_first.sort_by_key(|round| Reverse(length(&[*round], members_in_use)));
+    longest_first.sort_by_key(|round| Reverse((round.1.is_series(), length(&[*round], members_in_use))));
 
     let mut shares: Vec<Vec<Round>> = vec![Vec::new(); jobs.min(rounds.len())];
     for round in longest_first {

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::Result;
 use regex::Regex;
 
+use super::links::new_links;
 use crate::cleanup::work::WorkDirectory;
 use crate::id::ProcessId;
 use crate::linux::thread::lock;
@@ -34,6 +35,9 @@ const CACHES: [&str; 9] = [
 const ENGINE_FILES: [&str; 5] = ["/containers/", "/libpod", "/crun/", "/runc/", "/podman"];
 /// A younger temporary file may be about to be removed.
 const SHORT_LIFE: Duration = Duration::from_secs(1);
+/// How deep drill searches for links in the current directory, and in those that other programs use too.
+const OWN_DEPTH: usize = 4;
+const TEMPORARY_DEPTH: usize = 2;
 const TEMPORARY_DIRECTORIES: [&str; 3] = ["/tmp", "/var/tmp", "/dev/shm"];
 
 /// The default names of mktemp, and of Python's and Rust's tempfile.
@@ -49,7 +53,9 @@ pub(crate) struct Footprint {
     watch: Option<WriteWatch>,
     has_engine: bool,
     /// The commands inherit these open files from playdead's caller.
-    inherited: Vec<PathBuf>,
+    open_files: Vec<PathBuf>,
+    /// The work directory, if each round starts a new client in it.
+    inherited_directory: Option<PathBuf>,
     seen: Mutex<Seen>,
 }
 
@@ -74,8 +80,9 @@ impl Drop for WatchedCommand {
 }
 
 impl Footprint {
-    pub(super) fn watching_files(has_engine: bool) -> Self {
-        let mut footprint = Self { has_engine, inherited: held_by(ProcessId::own()), ..Self::default() };
+    pub(super) fn watching_files(has_engine: bool, inherited_directory: Option<PathBuf>) -> Self {
+        let mut footprint =
+            Self { has_engine, inherited_directory, open_files: held_by(ProcessId::own()), ..Self::default() };
         footprint.watch = footprint.or_blind(WriteWatch::new());
         footprint
     }
@@ -90,7 +97,7 @@ impl Footprint {
     pub(super) fn add_reading(&self, pids: &BTreeSet<ProcessId>, starved: Duration) {
         lock(&self.seen).starved += starved;
         if self.watch.is_some() {
-            self.add_paths(pids.iter().copied().flat_map(held_by).filter(|path| !self.inherited.contains(path)));
+            self.add_paths(pids.iter().copied().flat_map(held_by).filter(|path| !self.open_files.contains(path)));
             self.read_writes();
         }
     }
@@ -139,6 +146,23 @@ impl Footprint {
         None
     }
 
+    /// The same for the symbolic links of any job.
+    pub(crate) fn find_fixed_link(&self, start: SystemTime) -> Option<PathBuf> {
+        let mut links = std::env::current_dir().map_or_default(|current| new_links(&current, OWN_DEPTH, start));
+        for directory in TEMPORARY_DIRECTORIES {
+            links.extend(new_links(Path::new(directory), TEMPORARY_DEPTH, start));
+        }
+        let is_private = |link: &Path| is_in_temporary_directory(link) && is_gone_or_random(link, start);
+        links.into_iter().find(|link| !self.is_harmless(link) && !is_private(link))
+    }
+
+    /// Whether a job's next client would find files of the previous one.
+    pub(crate) fn has_inheritance(&self) -> bool {
+        self.inherited_directory
+            .as_ref()
+            .is_some_and(|path| path.read_dir().is_ok_and(|mut files| files.next().is_some()))
+    }
+
     /// Why writes may be missing.
     pub(crate) fn blind_spot(&self) -> Option<String> {
         lock(&self.seen).blind_spot.clone()
@@ -157,9 +181,9 @@ fn is_in_temporary_directory(path: &Path) -> bool {
 
 /// A directory that is older than `start` is the same for all jobs, whatever its name.
 fn is_gone_or_random(path: &Path, start: SystemTime) -> bool {
-    let is_new = |path: &&Path| path.metadata().and_then(|file| file.created()).is_ok_and(|time| time >= start);
+    let is_new = |path: &&Path| path.symlink_metadata().and_then(|file| file.created()).is_ok_and(|time| time >= start);
     let mut new_names = path.ancestors().take_while(is_new).filter_map(Path::file_name);
-    !path.exists() || new_names.any(|name| looks_random(&name.to_string_lossy()))
+    path.symlink_metadata().is_err() || new_names.any(|name| looks_random(&name.to_string_lossy()))
 }
 
 fn looks_random(name: &str) -> bool {

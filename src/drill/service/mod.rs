@@ -6,6 +6,7 @@ mod container;
 mod exec;
 mod footprint;
 mod http;
+mod links;
 mod log;
 mod messages;
 mod output;

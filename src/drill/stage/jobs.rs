@@ -18,7 +18,7 @@ use crate::drill::service::{Footprint, Setup};
 use crate::linux::thread::{at_once, lock};
 use crate::record::Event;
 
-const MOVE_ADVICE: &str = "to run several jobs, move the file into $PLAYDEAD_WORK";
+const MOVE_ADVICE: &str = "move it into $PLAYDEAD_WORK";
 
 /// How many jobs a drill wants.
 #[derive(Clone, Copy)]
@@ -190,7 +190,7 @@ impl<'a> Jobs<'a> {
             state.sharing = state.find_second_writer();
             // A copy may also read what only another one writes.
             if self.is_automatic && state.sharing.is_none() {
-                state.sharing = state.footprints.values().find_map(|footprint| self.find_obstacle(footprint));
+                state.sharing = self.find_obstacle(&Vec::from_iter(state.footprints.values()));
             }
             if let Some(reason) = &state.sharing {
                 self.stage.record.note(format!("the unfinished rounds will run again with 1 job, because {reason}"));
@@ -200,15 +200,22 @@ impl<'a> Jobs<'a> {
         state.sharing.clone()
     }
 
-    fn find_obstacle(&self, footprint: &Footprint) -> Option<String> {
-        if let Some(path) = footprint.find_fixed_path(self.start) {
+    /// Why jobs with these footprints could get other verdicts than a single one.
+    fn find_obstacle(&self, footprints: &[&Arc<Footprint>]) -> Option<String> {
+        let written = footprints.iter().find_map(|footprint| footprint.find_fixed_path(self.start));
+        if let Some(path) = written.or_else(|| footprints.first()?.find_fixed_link(self.start)) {
             return Some(format!("jobs would share the written file {}; {MOVE_ADVICE}", path.display()));
         }
-        Some(format!("drill cannot see whether jobs would share files: {}", footprint.blind_spot()?))
+        if footprints.iter().any(|footprint| footprint.has_inheritance()) {
+            let advice = "if it cannot, give --jobs";
+            return Some(format!("damage can build up over the rounds in the client's $PLAYDEAD_WORK; {advice}"));
+        }
+        let problem = footprints.iter().find_map(|footprint| footprint.blind_spot())?;
+        Some(format!("drill cannot see whether jobs would share files: {problem}"))
     }
 
     fn choose(&self, setup: &Setup, readings: [&Reading; 3]) -> Fit {
-        if let Some(reason) = self.find_obstacle(&setup.footprint) {
+        if let Some(reason) = self.find_obstacle(&[&setup.footprint]) {
             return Fit { jobs: 1, reason };
         }
         let fit = capacity::fit(readings, setup.etcd.is_some(), setup.options.limits.timeout);

@@ -13,6 +13,8 @@ use crate::record::outcome::{Outcome, seconds};
 
 /// The shortest time for which a failure lasts.
 const BRIEF: Duration = Duration::from_secs(1);
+/// The loss of all members lasts longer, so that the service's timeouts can expire.
+const BRIEF_OUTAGE: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The first success may belong to a request from before the change.
 const SUCCESSES: u64 = 2;
@@ -65,7 +67,9 @@ impl Turn<'_, '_> {
             self.await_hit()?;
         }
         let has_failed_over = plan.demand != Demand::Failover || self.await_successes(limits.for_gaps())?;
-        self.execution.wait(|_, now| now > start + BRIEF)?;
+        let length = if plan.demand == Demand::Recovery { BRIEF_OUTAGE } else { BRIEF };
+        let end = start + length.min(self.execution.options.down);
+        self.execution.wait(|_, now| now > end)?;
         for &step in plan.end {
             self.execute(step, victims)?;
         }

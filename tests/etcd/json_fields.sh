@@ -141,7 +141,7 @@ sample_session() {
 
 # The client has no timeout. A round that a pause has left untested lists no stuck connections.
 sample_stuck_client() {
-  recorded drill drill 10.0.0.2:7000 --scope command --kinds dead-host --down 2s --notice-within 1s --settle 1s -- \
+  recorded drill drill 10.0.0.2:7000 --jobs 2 --kinds dead-host,hung-process --down 2s --notice-within 1s --settle 1s -- \
     bash -c 'exec 7<>/dev/tcp/10.0.0.2/7000; while echo >&7 && read -ru 7; do echo ok; sleep 0.1 7>&-; done' &&
     jq -e '.rounds[1].stuck[0]' last.json
 }

@@ -87,9 +87,11 @@ fn holds_files(mount: &MountInfo) -> bool {
 /// The path of the regular file or FIFO that this link in `/proc/PID/fd` stands for.
 fn file_behind(link: &Path) -> Option<PathBuf> {
     let path = fs::read_link(link).ok()?;
+    if !path.is_absolute() || path.starts_with("/proc") || path.starts_with("/sys") {
+        return None;
+    }
     let kind = fs::metadata(link).ok()?.file_type();
-    let is_file = path.is_absolute() && (kind.is_file() || kind.is_fifo());
-    if !is_file || path.starts_with("/proc") || path.starts_with("/sys") {
+    if !kind.is_file() && !kind.is_fifo() {
         return None;
     }
     Some(path.to_str().and_then(|text| text.strip_suffix(DELETED)).map_or(path.clone(), PathBuf::from))
@@ -108,9 +110,9 @@ pub(crate) fn held_by(pid: ProcessId) -> Vec<PathBuf> {
         }
     }
 
-    let own_sockets = process::sockets(pid);
+    let own_sockets: BTreeSet<_> = process::sockets(pid).into_iter().map(|inode| u64::from(inode.0)).collect();
     let listed = process::parse(pid, "net/unix").map_or_default(|UnixNetEntries(entries)| entries);
-    for socket in listed.into_iter().filter(|socket| own_sockets.iter().any(|own| u64::from(own.0) == socket.inode)) {
+    for socket in listed.into_iter().filter(|socket| own_sockets.contains(&socket.inode)) {
         let directory = Path::new("/proc").join(pid.to_string()).join("cwd");
         paths.extend(socket.path.and_then(|path| directory.join(path).canonicalize().ok()));
     }

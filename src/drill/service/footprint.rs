@@ -137,10 +137,10 @@ impl Footprint {
     /// One of those that the same commands would also write in another job. `start` is that of the drill.
     pub(crate) fn find_fixed_path(&self, start: SystemTime) -> Option<PathBuf> {
         self.read_writes();
-        for (path, first_write) in lock(&self.seen).written.clone() {
-            let may_be_private = first_write.elapsed() < SHORT_LIFE || is_gone_or_random(&path, start);
-            if !is_in_temporary_directory(&path) || !may_be_private {
-                return Some(path);
+        for (path, first_write) in &lock(&self.seen).written {
+            let may_be_private = first_write.elapsed() < SHORT_LIFE || is_gone_or_random(path, start);
+            if !is_in_temporary_directory(path) || !may_be_private {
+                return Some(path.clone());
             }
         }
         None
@@ -175,8 +175,9 @@ impl Footprint {
 }
 
 fn is_in_temporary_directory(path: &Path) -> bool {
-    let own = std::env::temp_dir().canonicalize().unwrap_or(std::env::temp_dir());
-    path.starts_with(own) || TEMPORARY_DIRECTORIES.iter().any(|directory| path.starts_with(directory))
+    static OWN: LazyLock<PathBuf> =
+        LazyLock::new(|| std::env::temp_dir().canonicalize().unwrap_or(std::env::temp_dir()));
+    path.starts_with(&*OWN) || TEMPORARY_DIRECTORIES.iter().any(|directory| path.starts_with(directory))
 }
 
 /// A directory that is older than `start` is the same for all jobs, whatever its name.

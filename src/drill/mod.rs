@@ -20,7 +20,7 @@ mod tests;
 use anyhow::Result;
 
 use self::etcd::title;
-pub(crate) use self::etcd::{EtcdDrill, EtcdOptions, Plan, PrivateLabs, Victims, is_after_stop};
+pub(crate) use self::etcd::{EtcdDrill, EtcdOptions, Plan, PrivateLabs, is_after_stop};
 pub(crate) use self::lab::{Etcd, Forward, LabConditions, RequestNamespace, check_space_for_labs, service_node};
 pub(crate) use self::leaders::{Coordinator, Labs, LeadersDrill, PairOptions, PairPlan};
 pub(crate) use self::options::{DrillKind, Gate, Judge, Limits, Options, Pattern, Patterns, Request, Service};

@@ -136,6 +136,14 @@ test_damage_that_builds_up_shows_with_a_job_for_each_round() {
   grep -A1 'name="in-a-row"' record/junit.xml | grep -q '<failure'
 }
 
+# tier: slow
+test_damage_that_needs_several_whole_outages_shows_by_default() {
+  drill_by_default 3 --etcd --every 500ms --down 4s --max-gap 4s --recover-within 5s \
+    --kinds all-refused,all-silent,dead-process,long-outage --request ./works.sh -- ./variants.py LeaksInLongOutages
+  grep -qE 'note: job [0-9] runs all-refused, all-silent, long-outage$' drill.log
+  holds '[.rounds[] | select(.result == "failed") | .kind] == ["long-outage"]'
+}
+
 # tier: extra
 test_a_failure_that_has_its_own_round_is_reported_once() {
   drill 3 --etcd --jobs 4 --every 1s --down 8s --kinds dead-process,dead-host,no-quorum --request ./works.sh -- \

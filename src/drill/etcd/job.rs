@@ -43,19 +43,16 @@ pub(super) struct Pass<'a> {
     shares: OnceLock<Vec<Vec<Round>>>,
     /// How each round has ended.
     ends: Mutex<BTreeMap<&'static str, RoundEnd>>,
-    /// Each running job holds a clone, beside this one.
-    running: Arc<()>,
 }
 
 impl<'a> Pass<'a> {
     pub(super) fn new(drill: &'a EtcdDrill, rounds: &'a [Round]) -> Self {
-        Self { drill, rounds, shares: OnceLock::new(), ends: Mutex::default(), running: Arc::default() }
+        Self { drill, rounds, shares: OnceLock::new(), ends: Mutex::default() }
     }
 
     /// Returns the error of the job's cleanup.
     pub(super) fn run(&self, job: Job) -> Result<()> {
         let stage = job.jobs.stage;
-        let _running = Arc::clone(&self.running);
         let step = job.without_fault();
         let lab = match self.prepare_lab(job) {
             Ok(lab) => lab,
@@ -106,7 +103,8 @@ impl<'a> Pass<'a> {
 
         let share = &self.shares.get_or_init(|| self.split(job, members_in_use))[job.number - 1];
         rounds.assign(share.iter().map(|(_, plan)| *plan).collect());
-        let mut just_passed = None;
+        // The passed rounds whose damage a later round may still show.
+        let mut unsettled: Vec<Round> = Vec::new();
         for &(number, plan) in share {
             if is_set_aside {
                 job.jobs.set_aside(number);
@@ -121,11 +119,17 @@ impl<'a> Pass<'a> {
             });
             lock(&self.ends).insert(plan.name, end);
             is_set_aside = end == RoundEnd::SetAside;
-            // This round was to show any late damage from the previous one.
-            if is_set_aside && let Some(previous) = just_passed {
-                job.jobs.set_aside(previous);
+            if is_set_aside {
+                for &(earlier, _) in &unsettled {
+                    job.jobs.set_aside(earlier);
+                }
             }
-            just_passed = if end == RoundEnd::Passed { Some(number) } else { None };
+
+            // Late damage shows in the next round, and the damage of outages may need all of them.
+            unsettled.retain(|(_, earlier)| earlier.is_outage());
+            if end == RoundEnd::Passed {
+                unsettled.push((number, plan));
+            }
         }
     }
 
@@ -134,8 +138,7 @@ impl<'a> Pass<'a> {
         let Some(EtcdRound { outcome: Outcome::WornOut { failures, .. }, .. }) = &report.etcd else { return report };
         let Some(&last) = failures.last() else { return report };
 
-        let has_other_jobs = || Arc::strong_count(&self.running) > 2;
-        while !lock(&self.ends).contains_key(last) && has_other_jobs() && job.jobs.stage.cancel.sleep(POLL_INTERVAL) {}
+        while !lock(&self.ends).contains_key(last) && !job.is_last() && job.jobs.stage.cancel.sleep(POLL_INTERVAL) {}
         let has_failed_alone = lock(&self.ends).get(last) == Some(&RoundEnd::NotPassed);
         if has_failed_alone { report.with_outcome(Outcome::FailsAlone(last)) } else { report }
     }

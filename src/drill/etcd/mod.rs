@@ -20,10 +20,10 @@ use self::job::{Lab, Pass};
 #[cfg(test)]
 pub(super) use self::judge::{BeforeFailure, Census, Changes, Counts, FailedCheck, Grace, Observations, Recording};
 use self::plan::Effect;
-pub(crate) use self::plan::{IN_A_ROW, Plan, Victims};
+pub(crate) use self::plan::{IN_A_ROW, Plan};
 pub(crate) use self::report::is_after_stop;
 pub(super) use self::report::{ClusterSummary, EtcdReport, describe_verdict};
-use self::split::{MAX_TURNS, split_rounds, useful_jobs};
+use self::split::{MAX_TURNS, max_jobs, split_rounds, useful_jobs};
 use crate::drill::lab::{Etcd, LabConditions};
 use crate::drill::options::{BASELINE_KIND, Gate, NO_FAULT, Options};
 use crate::drill::service::{Launch, Setup};
@@ -173,7 +173,7 @@ impl EtcdDrill {
     /// `in-a-row` gets the number after `last_round`.
     pub(super) fn run(&self, stage: &Stage, last_round: usize) {
         let mut rounds = self.etcd.numbered();
-        let has_series = self.etcd.series(&self.options.gate).len() >= MIN_SERIES;
+        let has_series = max_jobs(&rounds) > 1 && self.etcd.series(&self.options.gate).len() >= MIN_SERIES;
         if has_series {
             rounds.push((last_round + 1, &IN_A_ROW));
         }
@@ -185,7 +185,7 @@ impl EtcdDrill {
         if self.options.jobs.is_none() && !has_series && rounds.len() > 1 {
             stage.record.note("running 1 job, because damage can build up over these few rounds".into());
         }
-        Jobs::run(stage, wanted, rounds, |jobs, rounds| {
+        Jobs::run(stage, wanted, rounds, max_jobs, |jobs, rounds| {
             let pass = Pass::new(self, rounds);
             jobs.start_all(|job| pass.run(job));
         });

@@ -253,6 +253,20 @@ impl Plan {
         matches!(self.victims, InUse | UnusedThenBusiest)
     }
 
+    /// The usual number of turns for a service that uses this many members of three.
+    pub(crate) fn turns(&self, members_in_use: usize) -> usize {
+        match self.victims {
+            InUse => members_in_use.max(1),
+            UnusedThenBusiest if members_in_use < FAULT_TOLERANT_SIZE => 2,
+            _ => 1,
+        }
+    }
+
+    /// Whether a working service has no etcd for the whole failure.
+    pub(crate) fn is_outage(&self) -> bool {
+        self.demand == Recovery && !self.starts_service() && !self.is_series()
+    }
+
     pub(crate) fn is_series(&self) -> bool {
         self.name == IN_A_ROW.name
     }

@@ -62,6 +62,7 @@ struct State {
     /// The numbers of the rounds for the second pass.
     set_aside: BTreeSet<usize>,
     needs_one_job: bool,
+    ended_jobs: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -73,23 +74,25 @@ pub(crate) struct Job<'a> {
 
 impl<'a> Jobs<'a> {
     /// Calls `run_pass` for `rounds`, and again for those that it sets aside. Each round has its number.
+    /// `max_jobs` says how many jobs can share some rounds.
     pub(crate) fn run<T: Copy>(
         stage: &'a Stage<'a>,
         wanted: Wanted,
         mut rounds: Vec<(usize, T)>,
+        max_jobs: fn(&[(usize, T)]) -> usize,
         mut run_pass: impl FnMut(&Self, &[(usize, T)]),
     ) {
         if rounds.is_empty() {
             return;
         }
-        let first = Self::new(stage, wanted, rounds.len());
+        let first = Self::new(stage, wanted, max_jobs(&rounds));
         run_pass(&first, &rounds);
 
         let State { set_aside, needs_one_job, .. } = take(&mut *lock(&first.state));
         rounds.retain(|(number, _)| set_aside.contains(number));
         if !rounds.is_empty() && !stage.has_ended() {
             let fewer = if needs_one_job { 1 } else { first.count() / 2 };
-            let second = Self { is_second_pass: true, ..Self::new(stage, Wanted::Exactly(fewer), rounds.len()) };
+            let second = Self { is_second_pass: true, ..Self::new(stage, Wanted::Exactly(fewer), max_jobs(&rounds)) };
             stage.record.note(format!(
                 "repeating {} with {}",
                 plural(rounds.len(), "round"),
@@ -99,11 +102,11 @@ impl<'a> Jobs<'a> {
         }
     }
 
-    fn new(stage: &'a Stage<'a>, wanted: Wanted, rounds: usize) -> Self {
+    fn new(stage: &'a Stage<'a>, wanted: Wanted, max_jobs: usize) -> Self {
         let (Wanted::Exactly(count) | Wanted::AtMost(count)) = wanted;
         let jobs = Self {
             stage,
-            most: count.min(rounds),
+            most: count.min(max_jobs),
             count: OnceLock::new(),
             counted: CancelToken::new(),
             is_automatic: matches!(wanted, Wanted::AtMost(_)),
@@ -145,7 +148,12 @@ impl<'a> Jobs<'a> {
             }
             // The first job may end without a choice.
             let _release = self.counted.cancel_on_drop();
-            if number <= self.count() && !self.stage.has_ended() { run(Job { jobs: self, number }) } else { Ok(()) }
+            if number > self.count() {
+                return Ok(());
+            }
+            let cleanup = if self.stage.has_ended() { Ok(()) } else { run(Job { jobs: self, number }) };
+            lock(&self.state).ended_jobs += 1;
+            cleanup
         };
         let numbers = 1..=self.count.get().copied().unwrap_or(self.most);
         for result in at_once(numbers.map(|number| move || work(number)).collect()) {
@@ -237,6 +245,11 @@ impl State {
 }
 
 impl Job<'_> {
+    /// Whether all other jobs have ended.
+    pub(crate) fn is_last(self) -> bool {
+        lock(&self.jobs.state).ended_jobs + 1 >= self.jobs.count()
+    }
+
     pub(crate) fn is_measuring(self) -> bool {
         self.jobs.count.get().is_none()
     }

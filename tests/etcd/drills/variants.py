@@ -145,6 +145,22 @@ class NeverReturns(Poller):
         time.sleep(self.pause)
 
 
+class LeaksInLongOutages(Poller):
+    """Has a pool of three slots, and loses one in each outage of more than 3 s."""
+
+    slots = 3
+    last_reply = float("inf")
+
+    def poll(self):
+        super().poll()
+        if time.monotonic() > self.last_reply + 3:
+            self.slots -= 1
+        self.last_reply = time.monotonic()
+        if not self.slots:
+            print("waiting for a free slot")
+            wait_forever()
+
+
 class Deadlocks(Poller):
     def handle(self, error):
         print("waiting for the mutex")

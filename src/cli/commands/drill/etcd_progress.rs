@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::drill::{Drill, PairPlan, Plan, Victims};
+use crate::drill::{Drill, PairPlan, Plan};
 use crate::record::RoundReport;
 
 /// The duration of a round with two copies and a TTL of 10 s.
@@ -40,7 +40,7 @@ impl EtcdProgress {
     }
 
     pub(super) fn add(&mut self, round: &RoundReport) {
-        self.members_in_use = round.etcd.as_ref().map_or(0, |etcd| etcd.roles.members_in_use.len()).max(1);
+        self.members_in_use = round.etcd.as_ref().map_or(0, |etcd| etcd.roles.members_in_use.len());
     }
 
     /// Returns the title of a step that starts now.
@@ -52,7 +52,9 @@ impl EtcdProgress {
         let Some(plan) = self.plans.iter().find(|plan| plan.name == name) else { return name.to_owned() };
         *self.begun.entry(plan.name).or_default() += 1;
 
-        let turns = 1 + self.turns_not_begun().div_ceil(self.jobs);
+        // One job has all outages.
+        let outages = self.plans.iter().filter(|plan| plan.is_outage() && !self.begun.contains_key(plan.name));
+        let turns = 1 + self.turns_not_begun().div_ceil(self.jobs).max(outages.count());
         let time = self.turn * u32::try_from(turns).unwrap_or_default() + self.final_watch;
         let seconds = time.as_secs() + (USUAL_PAIR_SECONDS * self.pairs.div_ceil(self.jobs)) as u64;
         format!("[{}, about {} min left] {name}", self.count(), seconds.div_ceil(60))
@@ -65,11 +67,7 @@ impl EtcdProgress {
     fn turns_not_begun(&self) -> usize {
         let mut count = 0;
         for plan in &self.plans {
-            let turns = match plan.victims {
-                Victims::InUse => self.members_in_use,
-                Victims::UnusedThenBusiest if self.members_in_use <= 2 => 2,
-                _ => 1,
-            };
+            let turns = plan.turns(self.members_in_use);
             count += turns.saturating_sub(self.begun.get(plan.name).copied().unwrap_or_default());
         }
         count

@@ -11,10 +11,10 @@ use crate::inject::Verdict;
 use crate::record::RoundReport;
 use crate::record::outcome::{Outcome, seconds};
 
-/// The shortest time for which a failure lasts.
-const BRIEF: Duration = Duration::from_secs(1);
-/// The loss of all members lasts longer, so that the service's timeouts can expire.
-const BRIEF_OUTAGE: Duration = Duration::from_secs(5);
+/// A failure lasts for this part of `--down`, or until the service has failed over if that takes longer.
+const PARTS_OF_DOWN: u32 = 3;
+/// The next victim is the member with the most traffic in this time.
+const RECENT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The first success may belong to a request from before the change.
 const SUCCESSES: u64 = 2;
@@ -67,8 +67,7 @@ impl Turn<'_, '_> {
             self.await_hit()?;
         }
         let has_failed_over = plan.demand != Demand::Failover || self.await_successes(limits.for_gaps())?;
-        let length = if plan.demand == Demand::Recovery { BRIEF_OUTAGE } else { BRIEF };
-        let end = start + length.min(self.execution.options.down);
+        let end = start + self.execution.options.down / PARTS_OF_DOWN;
         self.execution.wait(|_, now| now > end)?;
         for &step in plan.end {
             self.execute(step, victims)?;
@@ -120,7 +119,7 @@ impl Turn<'_, '_> {
     fn choose_victims(&mut self, plan: &Plan) -> Vec<String> {
         let members = self.state.etcd.names();
         let log = self.execution.client.log();
-        let recently = self.execution.client.now().saturating_sub(BRIEF);
+        let recently = self.execution.client.now().saturating_sub(RECENT);
         let in_use =
             self.state.usage.members(self.state.etcd, &log, recently, self.execution.options.down).members_in_use;
         let busiest = in_use.first().unwrap_or(&members[0]).clone();

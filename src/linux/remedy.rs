@@ -50,7 +50,7 @@ pub(crate) fn can_sudo_help() -> bool {
 /// Whether the capability was dropped as playdead does for a command that stays root. A container engine removes it from
 /// the bounding set instead.
 pub(crate) fn is_dropped(capability: Capability) -> bool {
-    has_no_new_privs() && Rights::read().is_ok_and(|rights| !rights.has(capability) && rights.may_gain(capability))
+    has_no_new_privs() && capability.is_in_bounding_set() && Rights::read().is_ok_and(|rights| !rights.has(capability))
 }
 
 fn for_root(capability: Capability) -> String {

@@ -7,6 +7,7 @@ use nix::sys::prctl::get_no_new_privs;
 use nix::unistd::{User, geteuid, getuid};
 use procfs_core::FromRead;
 use procfs_core::process::Status;
+use rustix::thread::{CapabilitySet, capabilities, capability_is_in_bounding_set};
 use strum::IntoStaticStr;
 
 /// A capability, numbered as in `linux/capability.h`.
@@ -30,13 +31,21 @@ impl Capability {
     pub(crate) fn name(self) -> &'static str {
         self.into()
     }
+
+    /// The bounding set limits what this process and its descendants can gain.
+    pub(crate) fn is_in_bounding_set(self) -> bool {
+        capability_is_in_bounding_set(self.as_set()).unwrap_or(false)
+    }
+
+    fn as_set(self) -> CapabilitySet {
+        CapabilitySet::from_bits_retain(1 << self as u32)
+    }
 }
 
 /// The privileges of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rights {
-    effective: u64,
-    bounding: u64,
+    effective: CapabilitySet,
     /// The effective user id.
     pub user: u32,
     /// Whether it is in the initial user namespace. In any other, capabilities apply only to the namespaces that this
@@ -48,13 +57,11 @@ impl Rights {
     /// Reads the privileges of this process.
     ///
     /// # Errors
-    /// When `/proc` is not there.
+    /// If the kernel does not report the capabilities.
     pub fn read() -> Result<Self> {
-        let status = own_status()?;
         let map = fs::read_to_string("/proc/thread-self/uid_map").unwrap_or_default();
         Ok(Self {
-            effective: status.capeff,
-            bounding: status.capbnd.unwrap_or(0),
+            effective: capabilities(None).context("cannot read the capabilities")?.effective,
             user: geteuid().as_raw(),
             first_user_namespace: maps_everybody(&map),
         })
@@ -62,12 +69,7 @@ impl Rights {
 
     /// Whether the process has the capability in its own user namespace.
     pub fn has(self, capability: Capability) -> bool {
-        self.effective & (1 << capability as u32) != 0
-    }
-
-    /// Whether the capability is in the bounding set, which limits what the process and its descendants can gain.
-    pub(crate) fn may_gain(self, capability: Capability) -> bool {
-        self.bounding & (1 << capability as u32) != 0
+        self.effective.contains(capability.as_set())
     }
 }
 
@@ -88,12 +90,9 @@ pub fn is_started_for_other_user() -> bool {
 /// Whether this process was started with the signal ignored, as `nohup` does for `SIGHUP`. False without `/proc`, and
 /// once a handler is installed.
 pub fn ignores(signal: i32) -> bool {
-    own_status().is_ok_and(|status| status.sigign & (1 << (signal - 1)) != 0)
-}
-
-fn own_status() -> Result<Status> {
-    let status = fs::read("/proc/thread-self/status").context("cannot read /proc/thread-self/status")?;
-    Ok(Status::from_read(String::from_utf8_lossy(&status).as_bytes())?)
+    let status = fs::read("/proc/thread-self/status").unwrap_or_default();
+    Status::from_read(String::from_utf8_lossy(&status).as_bytes())
+        .is_ok_and(|status| status.sigign & (1 << (signal - 1)) != 0)
 }
 
 /// The initial user namespace maps all IDs to themselves. Only root can give another one such a map.

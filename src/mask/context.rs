@@ -5,8 +5,8 @@
 use std::ops::Range;
 use std::sync::{LazyLock, OnceLock};
 
-use memchr::memmem;
-use regex::bytes::{Captures, Regex, RegexBuilder};
+use memchr::{memchr_iter, memmem};
+use regex::bytes::{Regex, RegexBuilder};
 
 /// The end of the name of an option, variable or field whose value is a secret.
 const SECRET: &str = "(?:password|passwd|passphrase|[-_]pass|[-_]pwd|sshpass|requirepass|(?:redis|valkey)cli[-_]auth|\
@@ -62,6 +62,7 @@ impl Context {
 
 /// The group `secret` is a whole secret. At the empty group `word` or `argument`, a shell word begins that is one, and
 /// `quote` is then a quote that has already been opened. An alternative without these groups is an exception.
+/// Adjacent rows with the same clues share one search for them.
 static CONTEXTS: [Context; 14] = [
     // A URL, unless the colon starts a port. People do not always percent-encode `/`, `#` or `@` in a password.
     Context::new(&["@"], r#"://[^\s:/?#\["]*:(?:\d+[/?#"'\\]|(?<secret>[^\s@]*(?:@[^\s/"]*)?)@)"#),
@@ -82,6 +83,8 @@ static CONTEXTS: [Context; 14] = [
     Context::new(SECRET_CLUES, r#"password[ \t"'\\]*=[ \t]*(?<word>)"#),
     // An option.
     Context::new(SECRET_CLUES, r"(?:^|[^\w.-])(?:--no-[\w.-]*|-(?:pass|pwd|[\w.-]*SECRET)GAP(?<argument>))"),
+    // A line of YAML. With more words, it would be an ordinary message.
+    Context::new(SECRET_CLUES, r"(?m)^[ \t-]*[\w.-]*SECRET:[ \t]+(?<secret>\S+)[ \t]*(?:$|[\r#])"),
     // The options for a user also take a URL, or Docker's `UID:GID`.
     Context::new(USER_CLUES, r#"(?:^|(?<quote>['"])|[^\w.-])USER=(?:\d*:\d*(?:[\s'"]|$)|\w+://|[\w.@$-]*:(?<word>))"#),
     Context::new(
@@ -90,8 +93,6 @@ static CONTEXTS: [Context; 14] = [
     ),
     // etcdctl.
     Context::new(&[" user add "], r#" user add (?<quote>['"])?[\w.-]*:(?<word>)"#),
-    // A line of YAML. With more words, it would be an ordinary message.
-    Context::new(SECRET_CLUES, r"(?m)^[ \t-]*[\w.-]*SECRET:[ \t]+(?<secret>\S+)[ \t]*(?:$|[\r#])"),
     // A private key. Blanks are indentation only in a whole key, and otherwise separate the words of a message.
     Context::new(&["-----begin "], r"-----BEGIN [A-Z ]*PRIVATE KEY[-\r\n]*(?<secret>[a-z0-9+/=\r\n\\]*)"),
     Context::new(&["-----begin "], r"-----BEGIN [A-Z ]*PRIVATE KEY[-\r\n]*(?<secret>[a-z0-9+/=\r\n\\ \t]*)-----END "),
@@ -112,7 +113,6 @@ const CLIENTS: [(&str, &str); 6] = [
 ];
 const MYSQL: &str = "mysql mysqladmin mysqldump mysqlsh mariadb mariadb-admin mariadb-dump";
 
-static OPTION: LazyLock<Regex> = LazyLock::new(|| compile(r#"(?:[ \t]|(?<quote>['"]))(?<name>-[apw])"#));
 static LEADING_GAP: LazyLock<Regex> = LazyLock::new(|| compile("^GAP"));
 static SECRET_NAME: LazyLock<Regex> = LazyLock::new(|| compile("SECRET$"));
 
@@ -134,10 +134,11 @@ pub(super) fn is_secret_name(name: &[u8]) -> bool {
 
 /// The secrets may overlap.
 pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
-    let of_clients: Vec<_> = OPTION.captures_iter(text).filter_map(|option| client_password(text, &option)).collect();
+    let of_clients: Vec<_> = memchr_iter(b'-', text).filter_map(|dash| client_password(text, dash)).collect();
     let mut secrets = of_clients.clone();
     let lower_case = text.to_ascii_lowercase();
-    for context in CONTEXTS.iter().filter(|context| has_clue(&lower_case, context.clues)) {
+    let groups = CONTEXTS.chunk_by(|one, next| one.clues == next.clues);
+    for context in groups.filter(|group| has_clue(&lower_case, group[0].clues)).flatten() {
         let pattern = context.regex();
         let mut position = 0;
         while let Some(found) = pattern.captures_at(text, position) {
@@ -159,18 +160,25 @@ pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
     secrets
 }
 
-/// The password in a short option, if its program takes one there. The same letter means something else to others.
-fn client_password(text: &[u8], option: &Captures) -> Option<Range<usize>> {
-    let Range { start, end } = option.get_match().range();
+/// The password in the short option at `dash`, if its program takes one there. The same letter means something else to
+/// others.
+fn client_password(text: &[u8], dash: usize) -> Option<Range<usize>> {
+    let start = dash.checked_sub(1)?;
+    let [b' ' | b'\t' | b'\'' | b'"', _, b'a' | b'p' | b'P' | b'w', ..] = text[start..] else { return None };
+    let end = dash + "-p".len();
+    let (programs, name) = last_client(&text[start.saturating_sub(MAX_COMMAND_BYTES)..start])?;
+    if name.as_bytes() != &text[dash..end] {
+        return None;
+    }
+
     let gap_length = LEADING_GAP.find(&text[end..]).map_or(0, |gap| gap.len());
     let has_gap = gap_length > 0;
     let value_start = end + gap_length;
-    let (programs, name) = last_client(&text[start.saturating_sub(MAX_COMMAND_BYTES)..start])?;
-    if name.as_bytes() != &option["name"] || (has_gap && programs == MYSQL) {
+    if has_gap && programs == MYSQL {
         return None;
     }
-    let open_quote = if has_gap { None } else { option.name("quote") };
-    let secret = word(text, value_start, open_quote.map_or(b"", |quote| quote.as_bytes()));
+    let open_quote = if has_gap { b"" } else { text[start..dash].trim_ascii() };
+    let secret = word(text, value_start, open_quote);
 
     // In `docker run --name mongo -p 27017:27017`, the word is no program.
     let word = &text[secret.clone()];

@@ -19,7 +19,7 @@ use self::committer::{Committer, NetnsTransaction};
 use self::effect::CommittedRules;
 use self::local_fault::{LocalFault, LocalPart};
 use self::takeover::{Takeover, needs_takeover};
-use super::evidence::witness::{BeforeCommit, mark_leftovers};
+use super::evidence::witness::BeforeCommit;
 use super::fault_plan::{FaultPlan, FaultPlans};
 use super::preflight::Approved;
 use super::preflight::fallback;
@@ -53,8 +53,7 @@ pub(crate) fn commit(approved: Approved) -> Result<LocalFault> {
 pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) -> Result<CommittedRules> {
     let replace = approved.replaces();
     let mut planned = approved.into_plans();
-    mark_leftovers(&mut planned)?;
-    let before_commit = BeforeCommit::read(&planned);
+    let before_commit = BeforeCommit::read(&mut planned)?;
     let mut takeover = Takeover::default();
     loop {
         for (plan, _) in &mut planned {
@@ -119,8 +118,7 @@ pub(crate) fn commit_when(
 ) -> Result<LocalFault> {
     let replace = approved.replaces();
     let mut planned = approved.into_plans();
-    mark_leftovers(&mut planned)?;
-    let before_commit = BeforeCommit::read(&planned);
+    let before_commit = BeforeCommit::read(&mut planned)?;
     let mut prepared = prepare_in_advance(&mut planned, replace, obsolete)?;
 
     if let Err(error) = ready(&planned) {

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 
 use anyhow::Result;
 
@@ -15,6 +16,20 @@ use crate::linux::snapshot::Snapshot;
 /// SSH servers, by the names of their processes.
 const SERVERS: [&str; 3] = ["sshd", "sshd-session", "dropbear"];
 
+/// A process gains no login later on, so its ancestors are read only once.
+static ANCESTRY: LazyLock<Ancestry> = LazyLock::new(|| {
+    let ancestors: Vec<_> = process::ancestors_with_stat(ProcessId::own()).collect();
+    let announced = ancestors.iter().filter_map(|(pid, _)| ssh_connection(*pid)).collect();
+    Ancestry { servers: server_sockets(ancestors.into_iter()), announced }
+});
+
+struct Ancestry {
+    /// The sockets of the SSH servers among the ancestors.
+    servers: HashSet<Inode>,
+    /// The ends in their `SSH_CONNECTION`.
+    announced: HashSet<(SocketAddr, SocketAddr)>,
+}
+
 /// Returns the TCP connections in the namespace through which this process is controlled remotely: those of the SSH servers
 /// among its ancestors, and those in any ancestor's `SSH_CONNECTION`. The variable is needed because a terminal
 /// multiplexer does not descend from the server, and is read from the ancestors because sudo removes it. In a
@@ -22,9 +37,8 @@ const SERVERS: [&str; 3] = ["sshd", "sshd-session", "dropbear"];
 ///
 /// Fails if the namespace cannot be entered or the kernel does not list its sockets.
 pub fn connections(snapshot: &Snapshot) -> Result<Vec<Socket>> {
-    let ancestors: Vec<_> = process::ancestors_with_stat(ProcessId::own()).collect();
-    let announced: HashSet<_> = ancestors.iter().filter_map(|(pid, _)| ssh_connection(*pid)).collect();
-    let mut inodes = server_sockets(ancestors.into_iter());
+    let Ancestry { servers, announced } = &*ANCESTRY;
+    let mut inodes = servers.clone();
     if inodes.is_empty() && announced.is_empty() {
         return Ok(Vec::new());
     }

@@ -9,8 +9,11 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use anyhow::Result;
+
 use super::client_watch::ClientWatch;
 use super::judge::{Flow, SocketTable};
+use super::leftovers::Leftovers;
 use super::listing::{sockets, sockets_with_clients};
 use crate::fault::{HitCheck, Kind};
 use crate::inject::evidence::surroundings::Surroundings;
@@ -31,14 +34,24 @@ pub(in crate::inject) struct BeforeCommit {
 
 impl BeforeCommit {
     /// Returns one reading for each plan. If hits are required, this first waits until the pending ACKs have been sent.
-    pub(in crate::inject) fn read(plans: &FaultPlans) -> Vec<Self> {
+    ///
+    /// The same listing shows the leftovers of earlier faults, which this adds to the plans.
+    pub(in crate::inject) fn read(plans: &mut FaultPlans) -> Result<Vec<Self>> {
         let mut readings = Vec::new();
         let mut wait = Duration::ZERO;
-        for (plan, _) in plans {
+        let mut orphans = None;
+        for (plan, _) in plans.iter_mut() {
+            let mut surroundings = Surroundings::of(plan);
+            let leftovers = Leftovers::find(plan, &surroundings, &mut orphans)?;
+            if leftovers.needed_search {
+                // The listing would miss the ACKs that have become pending since.
+                surroundings = Surroundings::of(plan);
+            }
+
             let mut reading = Self::default();
             let waits_for_acks = plan.fault.needs_exact_hits();
             if waits_for_acks || can_reset(plan) {
-                let sockets = reading.update(plan);
+                let sockets = reading.update(plan, &surroundings);
                 if waits_for_acks {
                     reading.written_before_wait = sockets.unacknowledged();
                     reading.had_unread = with_unread_data(plan, &sockets);
@@ -46,27 +59,32 @@ impl BeforeCommit {
                 }
             }
             readings.push(reading);
+            drop(surroundings);
+
+            if !leftovers.flows.is_empty() {
+                plan.facts.leftovers = leftovers.flows;
+                plan.recompile();
+            }
         }
         if wait.is_zero() {
-            return readings;
+            return Ok(readings);
         }
 
         std::thread::sleep(wait);
         for (reading, (plan, _)) in readings.iter_mut().zip(plans) {
             if can_reset(plan) {
-                reading.update(plan);
+                reading.update(plan, &Surroundings::of(plan));
             }
         }
-        readings
+        Ok(readings)
     }
 
     /// Reads the connections, and returns their sockets. The start of the search reports a listing that fails.
-    fn update(&mut self, plan: &FaultPlan) -> SocketTable {
+    fn update(&mut self, plan: &FaultPlan, surroundings: &Surroundings) -> SocketTable {
         if !plan.has_rules() {
             return SocketTable::default();
         }
-        let surroundings = Surroundings::of(plan);
-        let Ok(mut sockets) = sockets(&surroundings) else { return SocketTable::default() };
+        let Ok(mut sockets) = sockets(surroundings) else { return SocketTable::default() };
         if plan.facts.translates && plan.fault.hit_check == HitCheck::Required {
             sockets.nated.add(surroundings.target.tracked().unwrap_or_default());
         }

@@ -6,12 +6,11 @@ use std::time::Instant;
 use anyhow::Result;
 
 use super::judge::{AtEnd, AtStart, Observations, Recording};
-use super::listing::{sockets, sockets_with_clients};
+use super::listing::sockets;
 use super::name::Witness;
 use super::read::{add_element, receivers};
-use crate::fault::{Fault, Lifetime};
+use crate::fault::Fault;
 use crate::inject::evidence::surroundings::Surroundings;
-use crate::inject::fault_plan::FaultPlans;
 use crate::inject::plan::facts_of_listed;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::facts;
@@ -20,33 +19,6 @@ use crate::linux::netlink::nft::Nft;
 use crate::linux::snapshot::Snapshot;
 use crate::nft::encode::{family, parse_set, request_sets};
 use crate::nft::{Family, Recorded};
-
-/// Stores the leftovers of earlier faults in the tables of a fault that may outlive this process. Their sockets
-/// may be gone by the heal, which would then take their retransmissions for requests.
-pub(in crate::inject) fn mark_leftovers(plans: &mut FaultPlans) -> Result<()> {
-    let mut orphans = None;
-    for (plan, _) in plans {
-        if plan.fault.allows_no_hits || !plan.has_rules() || plan.fault.lifetime == Lifetime::Held {
-            continue;
-        }
-        let surroundings = Surroundings::of(plan);
-        let mut sockets = sockets_with_clients(plan, &surroundings)?;
-        let may_have_outside_clients = !plan.facts.here.is_empty() || plan.facts.bridges_or_forwards();
-        if may_have_outside_clients && orphans.is_none() {
-            // After an earlier `dead-process`, the server has no socket that would lead to such a client.
-            orphans = Some(surroundings.target.orphans_on_machine()?);
-        }
-        sockets.add_linked(orphans.iter().flatten().filter(|socket| plan.fault.is_about(socket.local, socket.remote)));
-
-        let leftovers = sockets.leftovers(&plan.fault);
-        drop(surroundings);
-        if !leftovers.is_empty() {
-            plan.facts.leftovers = leftovers.iter().map(|flow| [flow.source, flow.destination]).collect();
-            plan.recompile();
-        }
-    }
-    Ok(())
-}
 
 /// The sets in which the faults of one namespace record flows, by the name of their tables.
 pub(in crate::inject) struct RecordedSets(HashMap<String, Vec<RecordedSet>>);

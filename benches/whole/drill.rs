@@ -1,4 +1,4 @@
-//! How long a default drill takes with and without `--jobs`.
+//! How long the drill of a PEER takes with five jobs and with one.
 
 use std::io;
 use std::net::TcpListener;
@@ -29,6 +29,6 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
         words.extend(["--", "python3", "-c", CLIENT, "10.99.0.2", "--timeout", "0.7"].map(String::from));
         Box::new(move || Ok(vec![process::output(playdead(), &words)?.1 / 1e3]))
     });
-    let contest = Contest::hold(3, &mut turns)?;
+    let contest = Contest::without_warm_up(1, &mut turns)?;
     Ok(vec![Row::of(&contest, "drill --jobs 5", 0, 0, ("serial drill", 1)).unit("s")])
 }

@@ -57,7 +57,7 @@ const ROWS: [[&str; 4]; 34] = [
     ],
     ["`slow --rate 10mbit`", "tbf", "slow --rate 10mbit, TCP throughput", "tbf"],
     ["`slow --delay 10ms` error", "", "slow --delay 10ms, error to the peer", ""],
-    ["`drill --jobs 5`", "Without `--jobs`", "drill --jobs 5", "serial drill"],
+    ["`drill PEER --jobs 5`", "`--jobs 1`", "drill --jobs 5", "serial drill"],
     ["`drill --etcd`", "`--jobs 1`", "drill --etcd", "one job"],
     ["`drill --etcd --leads`", "`--jobs 1`", "drill --etcd --leads", "one job"],
     ["`drill --server`", "`--jobs 1`", "drill --server", "one job"],

@@ -164,10 +164,13 @@ pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
 /// others.
 fn client_password(text: &[u8], dash: usize) -> Option<Range<usize>> {
     let start = dash.checked_sub(1)?;
-    let [b' ' | b'\t' | b'\'' | b'"', _, b'a' | b'p' | b'P' | b'w', ..] = text[start..] else { return None };
     let end = dash + "-p".len();
+    let option = text.get(dash..end)?;
+    if !b" \t'\"".contains(&text[start]) || !CLIENTS.iter().any(|(_, name)| name.as_bytes() == option) {
+        return None;
+    }
     let (programs, name) = last_client(&text[start.saturating_sub(MAX_COMMAND_BYTES)..start])?;
-    if name.as_bytes() != &text[dash..end] {
+    if name.as_bytes() != option {
         return None;
     }
 

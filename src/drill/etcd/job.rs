@@ -103,8 +103,8 @@ impl<'a> Pass<'a> {
 
         let share = &self.shares.get_or_init(|| self.split(job, members_in_use))[job.number - 1];
         rounds.assign(share.iter().map(|(_, plan)| *plan).collect());
-        // The passed rounds whose damage a later round may still show.
-        let mut unsettled: Vec<Round> = Vec::new();
+        // The passed rounds that must run again if the next one does, because it was to show their damage.
+        let mut to_repeat: Vec<Round> = Vec::new();
         for &(number, plan) in share {
             if is_set_aside {
                 job.jobs.set_aside(number);
@@ -120,15 +120,15 @@ impl<'a> Pass<'a> {
             lock(&self.ends).insert(plan.name, end);
             is_set_aside = end == RoundEnd::SetAside;
             if is_set_aside {
-                for &(earlier, _) in &unsettled {
+                for &(earlier, _) in &to_repeat {
                     job.jobs.set_aside(earlier);
                 }
             }
 
             // Late damage shows in the next round, and the damage of outages may need all of them.
-            unsettled.retain(|(_, earlier)| earlier.is_outage());
+            to_repeat.retain(|(_, earlier)| earlier.is_outage());
             if end == RoundEnd::Passed {
-                unsettled.push((number, plan));
+                to_repeat.push((number, plan));
             }
         }
     }
@@ -138,7 +138,10 @@ impl<'a> Pass<'a> {
         let Some(EtcdRound { outcome: Outcome::WornOut { failures, .. }, .. }) = &report.etcd else { return report };
         let Some(&last) = failures.last() else { return report };
 
-        while !lock(&self.ends).contains_key(last) && !job.is_last() && job.jobs.stage.cancel.sleep(POLL_INTERVAL) {}
+        while !lock(&self.ends).contains_key(last)
+            && job.has_running_others()
+            && job.jobs.stage.cancel.sleep(POLL_INTERVAL)
+        {}
         let has_failed_alone = lock(&self.ends).get(last) == Some(&RoundEnd::NotPassed);
         if has_failed_alone { report.with_outcome(Outcome::FailsAlone(last)) } else { report }
     }

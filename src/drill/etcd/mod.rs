@@ -84,6 +84,16 @@ impl EtcdOptions {
         plans
     }
 
+    /// Whether several jobs would add `in-a-row`.
+    fn has_series(&self, gate: &Gate) -> bool {
+        max_jobs(&self.numbered()) > 1 && self.series(gate).len() >= MIN_SERIES
+    }
+
+    /// The most jobs that can each get a round.
+    pub(crate) fn max_jobs(&self, gate: &Gate) -> usize {
+        max_jobs(&self.numbered()) + usize::from(self.has_series(gate))
+    }
+
     /// The dry run, with the `later` rounds at its end. It has no rules, because they depend on the members in use.
     pub(crate) fn list_rounds(&self, options: &Options, later: &[&'static str]) -> Result<DryRun> {
         let names_of = |etcd: &Self| [&etcd.round_names(), later].concat();
@@ -173,7 +183,7 @@ impl EtcdDrill {
     /// `in-a-row` gets the number after `last_round`.
     pub(super) fn run(&self, stage: &Stage, last_round: usize) {
         let mut rounds = self.etcd.numbered();
-        let has_series = max_jobs(&rounds) > 1 && self.etcd.series(&self.options.gate).len() >= MIN_SERIES;
+        let has_series = self.etcd.has_series(&self.options.gate);
         if has_series {
             rounds.push((last_round + 1, &IN_A_ROW));
         }
@@ -182,8 +192,9 @@ impl EtcdDrill {
             None if has_series => Wanted::AtMost(useful_jobs(&rounds)),
             None => Wanted::Exactly(1),
         };
-        if self.options.jobs.is_none() && !has_series && rounds.len() > 1 {
-            stage.record.note("running 1 job, because damage can build up over these few rounds".into());
+        let gets_one_job = self.options.jobs.map_or(!has_series, |given| given > 1 && max_jobs(&rounds) == 1);
+        if gets_one_job && rounds.len() > 1 {
+            stage.record.note("running 1 job, because damage can build up over these rounds".into());
         }
         Jobs::run(stage, wanted, rounds, max_jobs, |jobs, rounds| {
             let pass = Pass::new(self, rounds);

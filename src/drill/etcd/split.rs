@@ -38,7 +38,7 @@ pub(super) fn split_rounds(rounds: &[Round], jobs: usize, members_in_use: usize)
     shares
 }
 
-/// More jobs would have no round.
+/// The most jobs that can each get a round.
 pub(super) fn max_jobs(rounds: &[Round]) -> usize {
     group(rounds).len()
 }

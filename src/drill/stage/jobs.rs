@@ -65,6 +65,15 @@ struct State {
     ended_jobs: usize,
 }
 
+/// Counts a job as ended, also if it panics.
+struct Running<'a>(&'a Mutex<State>);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        lock(self.0).ended_jobs += 1;
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(crate) struct Job<'a> {
     pub(crate) jobs: &'a Jobs<'a>,
@@ -151,9 +160,8 @@ impl<'a> Jobs<'a> {
             if number > self.count() {
                 return Ok(());
             }
-            let cleanup = if self.stage.has_ended() { Ok(()) } else { run(Job { jobs: self, number }) };
-            lock(&self.state).ended_jobs += 1;
-            cleanup
+            let _running = Running(&self.state);
+            if self.stage.has_ended() { Ok(()) } else { run(Job { jobs: self, number }) }
         };
         let numbers = 1..=self.count.get().copied().unwrap_or(self.most);
         for result in at_once(numbers.map(|number| move || work(number)).collect()) {
@@ -245,9 +253,8 @@ impl State {
 }
 
 impl Job<'_> {
-    /// Whether all other jobs have ended.
-    pub(crate) fn is_last(self) -> bool {
-        lock(&self.jobs.state).ended_jobs + 1 >= self.jobs.count()
+    pub(crate) fn has_running_others(self) -> bool {
+        lock(&self.jobs.state).ended_jobs + 1 < self.jobs.count()
     }
 
     pub(crate) fn is_measuring(self) -> bool {

@@ -53,7 +53,7 @@ pub(crate) fn commit(approved: Approved) -> Result<LocalFault> {
 pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) -> Result<CommittedRules> {
     let replace = approved.replaces();
     let mut planned = approved.into_plans();
-    let before_commit = BeforeCommit::read(&mut planned)?;
+    let before_commit = BeforeCommit::prepare(&mut planned)?;
     let mut takeover = Takeover::default();
     loop {
         for (plan, _) in &mut planned {
@@ -118,7 +118,7 @@ pub(crate) fn commit_when(
 ) -> Result<LocalFault> {
     let replace = approved.replaces();
     let mut planned = approved.into_plans();
-    let before_commit = BeforeCommit::read(&mut planned)?;
+    let before_commit = BeforeCommit::prepare(&mut planned)?;
     let mut prepared = prepare_in_advance(&mut planned, replace, obsolete)?;
 
     if let Err(error) = ready(&planned) {

@@ -16,16 +16,17 @@ use crate::linux::snapshot::Snapshot;
 /// SSH servers, by the names of their processes.
 const SERVERS: [&str; 3] = ["sshd", "sshd-session", "dropbear"];
 
-/// A process gains no login later on, so its ancestors are read only once.
+/// A process gains no ancestors, so they are read only once. Their sockets are not, because a login may end.
 static ANCESTRY: LazyLock<Ancestry> = LazyLock::new(|| {
     let ancestors: Vec<_> = process::ancestors_with_stat(ProcessId::own()).collect();
     let announced = ancestors.iter().filter_map(|(pid, _)| ssh_connection(*pid)).collect();
-    Ancestry { servers: server_sockets(ancestors.into_iter()), announced }
+    let servers = ancestors.iter().filter(|(_, stat)| stat.as_ref().is_some_and(is_server));
+    Ancestry { servers: servers.map(|(pid, _)| *pid).collect(), announced }
 });
 
 struct Ancestry {
-    /// The sockets of the SSH servers among the ancestors.
-    servers: HashSet<Inode>,
+    /// The SSH servers among the ancestors.
+    servers: Vec<ProcessId>,
     /// The ends in their `SSH_CONNECTION`.
     announced: HashSet<(SocketAddr, SocketAddr)>,
 }
@@ -38,7 +39,7 @@ struct Ancestry {
 /// Fails if the namespace cannot be entered or the kernel does not list its sockets.
 pub fn connections(snapshot: &Snapshot) -> Result<Vec<Socket>> {
     let Ancestry { servers, announced } = &*ANCESTRY;
-    let mut inodes = servers.clone();
+    let mut inodes = server_sockets(servers.iter().copied());
     if inodes.is_empty() && announced.is_empty() {
         return Ok(Vec::new());
     }
@@ -48,17 +49,19 @@ pub fn connections(snapshot: &Snapshot) -> Result<Vec<Socket>> {
         && !connections.iter().any(is_announced)
         && !Snapshot::of(&NetNs::current()?).connections()?.any(is_announced)
     {
-        inodes = server_sockets(snapshot.processes().pids().iter().map(|pid| (*pid, Stat::of(*pid))));
+        inodes = server_sockets(snapshot.processes().pids().iter().copied());
     }
     connections.retain(|one| inodes.contains(&one.inode) || is_announced(one));
     Ok(connections)
 }
 
 /// The inodes of the sockets of those processes that are SSH servers.
-fn server_sockets(processes: impl Iterator<Item = (ProcessId, Option<Stat>)>) -> HashSet<Inode> {
-    let is_server = |stat: &Stat| SERVERS.contains(&stat.name.as_str());
-    let servers = processes.filter(|(_, stat)| stat.as_ref().is_some_and(is_server));
-    servers.flat_map(|(pid, _)| process::sockets(pid)).collect()
+fn server_sockets(pids: impl Iterator<Item = ProcessId>) -> HashSet<Inode> {
+    pids.filter(|pid| Stat::of(*pid).as_ref().is_some_and(is_server)).flat_map(process::sockets).collect()
+}
+
+fn is_server(stat: &Stat) -> bool {
+    SERVERS.contains(&stat.name.as_str())
 }
 
 /// Returns the local and remote address from the process's `SSH_CONNECTION`.

@@ -69,7 +69,7 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut options: Options,
     if source == Source::PrivateLab {
         prepare_for_labs(args, &mut options, &[&container]);
         let version = conditions.etcd_version()?;
-        check_space_for_labs(options.jobs.unwrap_or(1).min(etcd.plans.len().max(pair_rounds.len())))?;
+        check_space_for_labs(options.jobs.unwrap_or(1).min(etcd.max_jobs(&options.gate).max(pair_rounds.len())))?;
         labs = Some(PrivateLabs { conditions: conditions.clone(), copies: args.copy_hosts(), version });
     }
     let with_one_copy =

@@ -11,8 +11,8 @@ use crate::inject::Verdict;
 use crate::record::RoundReport;
 use crate::record::outcome::{Outcome, seconds};
 
-/// A failure lasts for this part of `--down`, or until the service has failed over if that takes longer.
-const PARTS_OF_DOWN: u32 = 3;
+/// A failure lasts for `--down` divided by this, or until the service has failed over if that takes longer.
+const DOWN_DIVISOR: u32 = 3;
 /// The next victim is the member with the most traffic in this time.
 const RECENT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -67,7 +67,7 @@ impl Turn<'_, '_> {
             self.await_hit()?;
         }
         let has_failed_over = plan.demand != Demand::Failover || self.await_successes(limits.for_gaps())?;
-        let end = start + self.execution.options.down / PARTS_OF_DOWN;
+        let end = start + self.execution.options.down / DOWN_DIVISOR;
         self.execution.wait(|_, now| now > end)?;
         for &step in plan.end {
             self.execute(step, victims)?;

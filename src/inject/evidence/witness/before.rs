@@ -33,25 +33,43 @@ pub(in crate::inject) struct BeforeCommit {
 }
 
 impl BeforeCommit {
-    /// Returns one reading for each plan. If hits are required, this first waits until the pending ACKs have been sent.
-    ///
-    /// The same listing shows the leftovers of earlier faults, which this adds to the plans.
-    pub(in crate::inject) fn read(plans: &mut FaultPlans) -> Result<Vec<Self>> {
+    /// Adds the leftovers of earlier faults to the plans, and returns one reading for each. If hits are required, this
+    /// waits until the pending ACKs have been sent.
+    pub(in crate::inject) fn prepare(plans: &mut FaultPlans) -> Result<Vec<Self>> {
+        let mut all_leftovers = Vec::new();
+        let mut orphans = None;
+        let mut fresh_listing = None;
+        for (plan, _) in plans.iter() {
+            let surroundings = Surroundings::of(plan);
+            let leftovers = Leftovers::find(plan, &surroundings, &mut orphans)?;
+            // An older listing would miss the ACKs that have become pending since.
+            if plans.len() == 1 && !leftovers.is_listing_stale {
+                fresh_listing = Some(surroundings);
+            }
+            all_leftovers.push(leftovers.flows);
+        }
+        let readings = Self::read(plans, fresh_listing);
+
+        for ((plan, _), leftovers) in plans.iter_mut().zip(all_leftovers) {
+            if !leftovers.is_empty() {
+                plan.facts.leftovers = leftovers;
+                plan.recompile();
+            }
+        }
+        Ok(readings)
+    }
+
+    fn read(plans: &FaultPlans, mut first_listing: Option<Surroundings>) -> Vec<Self> {
         let mut readings = Vec::new();
         let mut wait = Duration::ZERO;
-        let mut orphans = None;
-        for (plan, _) in plans.iter_mut() {
-            let mut surroundings = Surroundings::of(plan);
-            let leftovers = Leftovers::find(plan, &surroundings, &mut orphans)?;
-            if leftovers.needed_search {
-                // The listing would miss the ACKs that have become pending since.
-                surroundings = Surroundings::of(plan);
-            }
-
+        for (plan, _) in plans {
             let mut reading = Self::default();
             let waits_for_acks = plan.fault.needs_exact_hits();
             if waits_for_acks || can_reset(plan) {
-                let sockets = reading.update(plan, &surroundings);
+                let sockets = match first_listing.take() {
+                    Some(listing) => reading.update(plan, &listing),
+                    None => reading.update(plan, &Surroundings::of(plan)),
+                };
                 if waits_for_acks {
                     reading.written_before_wait = sockets.unacknowledged();
                     reading.had_unread = with_unread_data(plan, &sockets);
@@ -59,15 +77,9 @@ impl BeforeCommit {
                 }
             }
             readings.push(reading);
-            drop(surroundings);
-
-            if !leftovers.flows.is_empty() {
-                plan.facts.leftovers = leftovers.flows;
-                plan.recompile();
-            }
         }
         if wait.is_zero() {
-            return Ok(readings);
+            return readings;
         }
 
         std::thread::sleep(wait);
@@ -76,7 +88,7 @@ impl BeforeCommit {
                 reading.update(plan, &Surroundings::of(plan));
             }
         }
-        Ok(readings)
+        readings
     }
 
     /// Reads the connections, and returns their sockets. The start of the search reports a listing that fails.

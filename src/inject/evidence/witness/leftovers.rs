@@ -15,12 +15,12 @@ use crate::linux::netns::NetNs;
 #[derive(Default)]
 pub(super) struct Leftovers {
     pub(super) flows: Vec<[SocketAddr; 2]>,
-    /// Whether other namespaces were searched, which takes milliseconds.
-    pub(super) needed_search: bool,
+    /// Whether slow searches have followed the listing of the target's sockets.
+    pub(super) is_listing_stale: bool,
 }
 
 impl Leftovers {
-    /// `orphans` keeps those of the machine for the next plan.
+    /// `orphans` caches the machine's orphaned sockets for the next plan.
     pub(super) fn find(
         plan: &FaultPlan,
         surroundings: &Surroundings,
@@ -30,16 +30,18 @@ impl Leftovers {
             return Ok(Self::default());
         }
         let mut sockets = sockets(surroundings)?;
-        let mut needed_search = !add_clients(&mut sockets, plan, &surroundings.target, &NetNs::current()?)?.is_empty();
+        let own = NetNs::current()?;
+        let searched = add_clients(&mut sockets, plan, &surroundings.target, &own)?;
+        let mut is_listing_stale = !searched.is_empty() || plan.facts.translates;
         let may_have_outside_clients = !plan.facts.here.is_empty() || plan.facts.bridges_or_forwards();
         if may_have_outside_clients && orphans.is_none() {
             // After an earlier `dead-process`, the server has no socket that would lead to such a client.
             *orphans = Some(surroundings.target.orphans_on_machine()?);
-            needed_search = true;
+            is_listing_stale = true;
         }
         sockets.add_linked(orphans.iter().flatten().filter(|socket| plan.fault.is_about(socket.local, socket.remote)));
 
         let flows = sockets.leftovers(&plan.fault).iter().map(|flow| [flow.source, flow.destination]).collect();
-        Ok(Self { flows, needed_search })
+        Ok(Self { flows, is_listing_stale })
     }
 }

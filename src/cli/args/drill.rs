@@ -87,16 +87,16 @@ pub(crate) struct DrillArgs {
     /// Without this option, a slow shell command is started no faster than it ran in the round without a fault.
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "request", hide_short_help = true)]
     pub(crate) every: Option<Duration>,
-    /// Number of parallel rounds [default: automatic].
+    /// Number of parallel rounds [default: 1, or as many as fit for the rounds of --leads].
     ///
-    /// With --server or the private cluster of --etcd, drill measures the first job and runs as many as fit on the
-    /// machine. Each job has its own server or cluster, copy of the service, loopback and `$PLAYDEAD_WORK`. Fixed ports
-    /// are fine, but fixed paths are not: if two jobs write the same file, drill falls back to one job. Several jobs of
-    /// --etcd add the round in-a-row, which finds damage that builds up. Your own etcd cluster allows only one job.
+    /// With --server or --etcd, each job has its own server or cluster, copy of the service, loopback and
+    /// `$PLAYDEAD_WORK`. If two jobs write the same file, drill falls back to one job. Several jobs are faster, but can
+    /// miss damage that builds up over the rounds with one copy. To limit that, --etcd keeps all outages in one job and
+    /// adds the round in-a-row. Your own etcd cluster allows only one job.
     ///
-    /// With PEER, the default is 1. With more, each round gets its own `--scope command`, so the fault must be in the
-    /// namespace where COMMAND runs. The clients must not bind the same port or share data, and you cannot use
-    /// --request or another scope.
+    /// With PEER and several jobs, each round gets its own `--scope command`, so the fault must be in the namespace
+    /// where COMMAND runs. The clients must not bind the same port or share data, and you cannot use --request or
+    /// another scope.
     #[arg(short, long, value_name = "N", hide_short_help = true)]
     pub(crate) jobs: Option<NonZeroUsize>,
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "KIND", value_delimiter = ',')]

@@ -1,4 +1,4 @@
-//! How long a drill takes with the jobs that it chooses, and with one. Both must pass every round.
+//! How long a drill takes with several jobs, and with one. Both must pass every round.
 //!
 //! Cargo runs a benchmark in the package's root, so the paths start there.
 
@@ -11,17 +11,18 @@ use crate::report::Row;
 
 pub(crate) const FEW_ROUNDS: &str = "--kinds dead-process,dead-host,all-refused,all-silent --max-gap 9s --down 10s";
 const REDIS: &str = "--server 'redis-server --protected-mode no --dir $PLAYDEAD_WORK'";
+const CHOSEN_JOBS: &str = "";
 const GOAL: f64 = 0.2;
 
 pub(crate) fn etcd(extent: Extent) -> Result<Vec<Row>> {
     let rounds = if extent == Extent::Quick { FEW_ROUNDS } else { "" };
     let agent = "--every 500ms --request examples/agent/works.sh -- examples/agent/agent.py";
-    Ok(vec![compare("drill --etcd", &format!("--etcd {rounds} {agent}"))?.goal(GOAL)])
+    Ok(vec![compare("drill --etcd --jobs 6", "--jobs 6", &format!("--etcd {rounds} {agent}"))?])
 }
 
 pub(crate) fn leads(extent: Extent) -> Result<Vec<Row>> {
     let agent = format!("--leads examples/agent/is-leader.sh -- examples/agent/agent.py --ttl {}", ttl(extent));
-    Ok(vec![compare("drill --etcd --leads", &format!("--etcd {agent}"))?.goal(GOAL)])
+    Ok(vec![compare("drill --etcd --leads", CHOSEN_JOBS, &format!("--etcd {agent}"))?.goal(GOAL)])
 }
 
 pub(crate) fn server(extent: Extent) -> Result<Vec<Row>> {
@@ -33,8 +34,8 @@ pub(crate) fn server(extent: Extent) -> Result<Vec<Row>> {
          env FIXED=1 TTL={ttl} /usr/bin/python3 examples/servers/redis/redis_leader.py"
     );
     Ok(vec![
-        compare("drill --server", &format!("{REDIS} {down} {client}"))?,
-        compare("drill --server --leads", &format!("{REDIS} {pair}"))?,
+        compare("drill --server --jobs 7", "--jobs 7", &format!("{REDIS} {down} {client}"))?,
+        compare("drill --server --leads", CHOSEN_JOBS, &format!("{REDIS} {pair}"))?,
     ])
 }
 
@@ -42,8 +43,8 @@ fn ttl(extent: Extent) -> u32 {
     if extent == Extent::Quick { 4 } else { 10 }
 }
 
-fn compare(name: &str, arguments: &str) -> Result<Row> {
-    let mut turns = ["", "--jobs 1"].map(|jobs| -> Turn {
+fn compare(name: &str, several_jobs: &str, arguments: &str) -> Result<Row> {
+    let mut turns = [several_jobs, "--jobs 1"].map(|jobs| -> Turn {
         let words = shlex::split(&format!("drill {jobs} {arguments}"));
         Box::new(move || Ok(vec![process::output(playdead(), words.as_ref().context("unbalanced quotes")?)?.1 / 1e3]))
     });

@@ -58,9 +58,9 @@ const ROWS: [[&str; 4]; 34] = [
     ["`slow --rate 10mbit`", "tbf", "slow --rate 10mbit, TCP throughput", "tbf"],
     ["`slow --delay 10ms` error", "", "slow --delay 10ms, error to the peer", ""],
     ["`drill PEER --jobs 5`", "`--jobs 1`", "drill --jobs 5", "serial drill"],
-    ["`drill --etcd`", "`--jobs 1`", "drill --etcd", "one job"],
+    ["`drill --etcd --jobs 6`", "`--jobs 1`", "drill --etcd --jobs 6", "one job"],
     ["`drill --etcd --leads`", "`--jobs 1`", "drill --etcd --leads", "one job"],
-    ["`drill --server`", "`--jobs 1`", "drill --server", "one job"],
+    ["`drill --server --jobs 7`", "`--jobs 1`", "drill --server --jobs 7", "one job"],
     ["`drill --server --leads`", "`--jobs 1`", "drill --server --leads", "one job"],
 ];
 pub(crate) const NFT: &str = "nft -f, nft delete table";

@@ -6,6 +6,9 @@ source "$TESTS/kit/src/etcd_drill.sh"
 install -m 755 "$TESTS/etcd/drills/redis_clients.py" .
 
 on_redis=(--server 'redis-server --protected-mode no --dir "$PLAYDEAD_WORK"' --settle 500ms)
+# drill chooses its jobs only with --leads. This election is sound as long as the server keeps its data.
+leads_by_pid='read -r pid <"$PLAYDEAD_WORK/leader.pid" && kill -0 "$pid"'
+pair_on_redis=("${on_redis[@]}" --ttl 4s --leads "$leads_by_pid")
 
 # choice_is PATTERN ARGUMENT...: interrupts the drill once it has chosen.
 choice_is() {
@@ -17,30 +20,29 @@ choice_is() {
   grep -qE "note: running $1" drill.log || fail "$(cat drill.log)"
 }
 
-# choice_beside PATTERN SHELL_TEXT: a sound client runs that text first.
-choice_beside() { choice_is "$1" "${on_redis[@]}" --down 2s -- sh -c "$2"$'\nexec ./redis_clients.py sound'; }
+# choice_beside PATTERN SHELL_TEXT: each copy runs that text first.
+choice_beside() { choice_is "$1" "${pair_on_redis[@]}" -- sh -c "$2"$'\nexec ./redis_clients.py trusts-timer'; }
 
 # tier: slow
 test_a_fixed_path_means_one_job() {
   mkdir /run/fixed
   choice_beside "1 job, .* $PWD/state; .*PLAYDEAD_WORK" 'date >state'
   choice_beside '1 job, .* /run/fixed/renamed;' 'new=$(mktemp /run/fixed/XXXXXX); date >"$new"; mv "$new" /run/fixed/renamed'
-  choice_beside "1 job, .* $PWD/current;" 'ln -s 42 current'
+  choice_beside "1 job, .* $PWD/current;" 'ln -sf 42 current'
   choice_beside '1 job, .* /run/fixed/fifo;' 'mkfifo /run/fixed/fifo; exec 8<>/run/fixed/fifo'
-  choice_beside '1 job, because damage can build up' 'date >"$PLAYDEAD_WORK/spool"'
   choice_beside '1 job, .* /run/fixed/lock;' 'exec 9>/run/fixed/lock'
   choice_beside '1 job, .* /run/fixed/socket;' \
     "python3 -c 'import socket, time; s = socket.socket(socket.AF_UNIX); s.bind(\"/run/fixed/socket\"); time.sleep(99)' &"
-  choice_is '1 job, .* /run/fixed/reply;' "${on_redis[@]}" --down 2s \
-    --request 'redis-cli -h server ping >/run/fixed/reply' -- sleep 300
-  choice_is "1 job, .* $PWD/server.log;" --server 'redis-server --protected-mode no --save "" >server.log' --down 2s -- \
-    ./redis_clients.py sound
+  choice_is '1 job, .* /run/fixed/reply;' "${on_redis[@]}" --ttl 4s --leads "date >/run/fixed/reply; $leads_by_pid" -- \
+    ./redis_clients.py trusts-timer
+  choice_is "1 job, .* $PWD/server.log;" --server 'redis-server --protected-mode no --save "" >server.log' \
+    --ttl 4s --leads "$leads_by_pid" -- ./redis_clients.py trusts-timer
   has_no_lab
 }
 
 # tier: slow
 test_caches_and_temporary_files_cost_no_job() {
-  choice_beside '[2-7] jobs' 'date >"$(mktemp)"; date >"$(mktemp -d)/state"
+  choice_beside '([2-9]|10) jobs' 'date >"$(mktemp)"; date >"$(mktemp -d)/state"
     env -u PYTHONDONTWRITEBYTECODE -u PYTHONPYCACHEPREFIX python3 -c "import agent"'
   test -d __pycache__
   choice_is '[2-9] jobs' --etcd --leads ./is-leader.sh -- sh -c 'date >"$PLAYDEAD_WORK/state"; exec ./agent.py'
@@ -52,10 +54,10 @@ test_a_forwarded_port_or_a_small_disk_means_one_job() {
   ip link set lo up
   python3 -m http.server --bind 127.0.0.1 8123 &
   eventually curl -s 127.0.0.1:8123
-  choice_is '1 job, .*--forward' "${on_redis[@]}" --forward 8123 -- ./redis_clients.py sound
+  choice_is '1 job, .*--forward' "${pair_on_redis[@]}" --forward 8123 -- ./redis_clients.py trusts-timer
 
   mount -t tmpfs -o size=700m tmpfs /var/lib/playdead
-  choice_is "1 job, .*space for etcd" --etcd --every 1s --request ./works.sh -- ./agent.py
+  choice_is "1 job, .*space for etcd" --etcd --leads ./is-leader.sh -- ./agent.py
 }
 
 # tier: slow
@@ -79,7 +81,6 @@ END
   options=("${on_redis[@]}" --down 3s --timeout 5s --kinds 'dead-process,start-alone'
     --request 'test -n "$(find fresh -newermt "-1 seconds")"' -- python3 stuck.py)
   drill_by_default 3 "${options[@]}"
-  grep -q "running 1 job, .* $PWD/fresh" drill.log
   holds '.rounds[1] | .kind == "dead-process" and .result == "failed"'
 
   drill 3 --jobs 2 "${options[@]}"
@@ -90,17 +91,18 @@ END
 
 # tier: slow
 test_a_path_that_only_one_job_uses_under_a_fault_ends_the_jobs() {
-  drill_by_default 0 "${on_redis[@]}" --down 3s --kinds dead-process,hung-process -- \
-    sh -c '[ "$PLAYDEAD_JOB" = 1 ] || date >/run/late; exec ./redis_clients.py sound'
+  drill_by_default 0 "${pair_on_redis[@]}" --kinds leader-cut-off,leader-blips -- \
+    sh -c '[ "$PLAYDEAD_JOB" = 1 ] || date >/run/late; exec ./redis_clients.py trusts-timer'
   grep -q 'run again with 1 job, because .* /run/late;' drill.log
-  holds '[.rounds[1:][].result] == ["skipped", "passed", "skipped", "passed"]'
+  holds '[.rounds[].result] == ["skipped", "passed", "skipped", "passed"]'
 }
 
 # tier: extra
 test_a_directory_that_serves_as_a_lock_does_not_fail_a_sound_client() {
-  drill_by_default 0 "${on_redis[@]}" --down 8s --timeout 5s --kinds hung-process,dead-host -- \
-    sh -c 'mkdir lock || exit; trap "rmdir lock" EXIT; trap exit TERM; ./redis_clients.py sound & wait'
-  results_are 'hung-process:passed dead-host:passed'
+  mkdir copy1 copy2
+  drill_by_default 0 "${pair_on_redis[@]}" --kinds leader-cut-off,leader-blips -- \
+    sh -c 'exec 9<"$PLAYDEAD_COPY" && flock -n 9 && exec ./redis_clients.py trusts-timer'
+  holds '[.rounds[] | select(.result != "skipped") | .result] == ["passed", "passed"]'
   grep -q 'repeating 1 round with 1 job' drill.log
 }
 
@@ -137,11 +139,26 @@ test_damage_that_builds_up_shows_with_a_job_for_each_round() {
 }
 
 # tier: slow
-test_damage_that_needs_several_whole_outages_shows_by_default() {
-  drill_by_default 3 --etcd --every 500ms --down 4s --max-gap 4s --recover-within 5s \
+test_damage_that_needs_several_whole_outages_shows_with_jobs() {
+  drill 3 --etcd --jobs 3 --every 500ms --down 4s --max-gap 4s --recover-within 5s \
     --kinds all-refused,all-silent,dead-process,long-outage --request ./works.sh -- ./variants.py LeaksInLongOutages
   grep -qE 'note: job [0-9] runs all-refused, all-silent, long-outage$' drill.log
   holds '[.rounds[] | select(.result == "failed") | .kind] == ["long-outage"]'
+}
+
+# tier: slow
+test_damage_that_needs_long_failures_of_single_members_shows_by_default() {
+  drill_by_default 3 --etcd --every 500ms --down 8s --max-gap 7s --kinds dead-process,hung-process,dead-host \
+    --request ./works.sh -- ./variants.py LeaksWhileMemberIsDown
+  holds 'any(.rounds[]; .kind == "dead-process" and .result == "passed") and any(.rounds[]; .code == "exited")'
+}
+
+# tier: slow
+test_damage_that_builds_up_in_the_servers_data_shows_by_default() {
+  drill_by_default 3 "${on_redis[@]}" --down 3s --timeout 5s --kinds hung-process,dead-host -- \
+    ./redis_clients.py leaks-slots
+  results_are 'hung-process:passed dead-host:failed'
+  holds '.rounds[2].reasons[0] | contains("no free slot")'
 }
 
 # tier: extra

@@ -1,3 +1,3 @@
 #!/bin/sh
 # Build leader.rs first, as its header shows.
-exec playdead drill --etcd --leads ./is-leader.sh --jobs 6 "$@" -- ./start.sh
+exec playdead drill --etcd --leads ./is-leader.sh "$@" -- ./start.sh

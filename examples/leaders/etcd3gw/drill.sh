@@ -1,3 +1,3 @@
 #!/bin/sh
 # Run `pip install -r requirements.txt` first, in a virtual environment.
-exec playdead drill --etcd --leads ./is-leader.sh --jobs 6 "$@" -- ./start.sh
+exec playdead drill --etcd --leads ./is-leader.sh "$@" -- ./start.sh

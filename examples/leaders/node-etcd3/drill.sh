@@ -1,3 +1,3 @@
 #!/bin/sh
 # Run `npm install etcd3@1.1.2` first.
-exec playdead drill --etcd --leads ./is-leader.sh --jobs 6 "$@" -- ./start.sh
+exec playdead drill --etcd --leads ./is-leader.sh "$@" -- ./start.sh

@@ -1,2 +1,2 @@
 #!/bin/sh
-exec playdead drill --etcd --leads ./is-leader.sh --jobs 6 "$@" -- ./start.sh
+exec playdead drill --etcd --leads ./is-leader.sh "$@" -- ./start.sh

@@ -2,4 +2,4 @@
 # TTL is the lock's timeout, in whole seconds.
 ttl=${TTL:-10}
 exec playdead drill --server 'redis-server --protected-mode no --dir "$PLAYDEAD_WORK"' \
-  --ttl "${ttl}s" --leads ./is-leader.sh --jobs 5 "$@" -- env FIXED="$FIXED" TTL="$ttl" python3 redis_leader.py
+  --ttl "${ttl}s" --leads ./is-leader.sh "$@" -- env FIXED="$FIXED" TTL="$ttl" python3 redis_leader.py

@@ -1,3 +1,3 @@
 #!/bin/sh
-exec playdead drill --etcd --jobs 4 --setup ./setup.sh --request ./works.sh --every 1s ${FIXED:+--privileged} \
+exec playdead drill --etcd --setup ./setup.sh --request ./works.sh --every 1s ${FIXED:+--privileged} \
   "$@" -- ./start.sh

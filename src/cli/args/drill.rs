@@ -444,8 +444,14 @@ impl DrillArgs {
         if self.pair.leads.is_some() { 2 } else { 0 }
     }
 
+    /// `None` lets drill choose. Only the rounds of `--leads` each start afresh. Any other round inherits the service,
+    /// the server's data or files from the round before it, and spreading such rounds over jobs can hide a leak.
     pub(crate) fn jobs(&self) -> Option<usize> {
-        self.jobs.map(NonZeroUsize::get)
+        match self.jobs {
+            Some(given) => Some(given.get()),
+            None if self.pair.leads.is_some() => None,
+            None => Some(1),
+        }
     }
 
     /// The peers and filters that all rounds share, and a name that no other fault has.

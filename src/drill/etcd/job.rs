@@ -148,12 +148,7 @@ impl<'a> Pass<'a> {
 
     fn split(&self, job: Job, members_in_use: usize) -> Vec<Vec<Round>> {
         let count = job.jobs.count();
-        let mut rounds = self.rounds.to_vec();
-        if count == 1 && !job.jobs.is_second_pass {
-            rounds.retain(|(_, plan)| !plan.is_series());
-        }
-
-        let shares = split_rounds(&rounds, count, members_in_use);
+        let shares = split_rounds(self.rounds, count, members_in_use);
         if count > 1 {
             for (number, share) in (1..).zip(&shares) {
                 let names = joined(share.iter().map(|(_, plan)| plan.name), ", ");

@@ -1,6 +1,7 @@
 //! `drill --etcd`: one run of a service goes through the failures of an etcd cluster.
 //!
-//! Each job has its own cluster and service.
+//! Each job has its own cluster and service. There is one unless the user asks for more, because only a service that
+//! gets every failure at its full length shows all the damage that builds up.
 
 mod census;
 mod health;
@@ -23,16 +24,16 @@ use self::plan::Effect;
 pub(crate) use self::plan::{IN_A_ROW, Plan};
 pub(crate) use self::report::is_after_stop;
 pub(super) use self::report::{ClusterSummary, EtcdReport, describe_verdict};
-use self::split::{MAX_TURNS, max_jobs, split_rounds, useful_jobs};
+use self::split::{MAX_TURNS, Round, max_jobs, split_rounds};
 use crate::drill::lab::{Etcd, LabConditions};
 use crate::drill::options::{BASELINE_KIND, Gate, NO_FAULT, Options};
 use crate::drill::service::{Launch, Setup};
-use crate::drill::stage::{Jobs, Stage, Wanted};
+use crate::drill::stage::{Jobs, Stage};
 use crate::linux::thread::lock;
 use crate::ops::Executor;
 use crate::recorded_run::DryRun;
 
-/// With fewer failures, `in-a-row` would take longer than their own rounds. drill then chooses one job.
+/// With fewer failures, `in-a-row` would take longer than their own rounds.
 const MIN_SERIES: usize = 3;
 
 /// The rounds with one copy, and the shell commands that run beside the requests.
@@ -72,7 +73,7 @@ impl EtcdOptions {
     }
 
     /// The rounds with a fault, each with its number.
-    fn numbered(&self) -> Vec<(usize, &'static Plan)> {
+    fn numbered(&self) -> Vec<Round> {
         (2..).zip(self.plans.iter().copied()).collect()
     }
 
@@ -84,14 +85,18 @@ impl EtcdOptions {
         plans
     }
 
-    /// Whether several jobs would add `in-a-row`.
-    fn has_series(&self, gate: &Gate) -> bool {
-        max_jobs(&self.numbered()) > 1 && self.series(gate).len() >= MIN_SERIES
+    /// The rounds for the jobs to share. Several jobs add `in-a-row`, with the number after `last_round`.
+    fn rounds_for_jobs(&self, options: &Options, last_round: usize) -> Vec<Round> {
+        let mut rounds = self.numbered();
+        if options.jobs > Some(1) && max_jobs(&rounds) > 1 && self.series(&options.gate).len() >= MIN_SERIES {
+            rounds.push((last_round + 1, &IN_A_ROW));
+        }
+        rounds
     }
 
     /// The most jobs that can each get a round.
-    pub(crate) fn max_jobs(&self, gate: &Gate) -> usize {
-        max_jobs(&self.numbered()) + usize::from(self.has_series(gate))
+    pub(crate) fn max_jobs(&self, options: &Options) -> usize {
+        max_jobs(&self.rounds_for_jobs(options, self.round_names().len()))
     }
 
     /// The dry run, with the `later` rounds at its end. It has no rules, because they depend on the members in use.
@@ -120,12 +125,13 @@ pub(super) fn title(name: &str) -> String {
 impl EtcdDrill {
     /// Validates the faults on the first job's cluster, which `connect` starts or reaches.
     pub(crate) fn new(
-        options: Options,
+        mut options: Options,
         etcd: EtcdOptions,
         launch: Launch,
         labs: Option<PrivateLabs>,
         connect: impl FnOnce(&Options) -> Result<(Etcd, Executor)>,
     ) -> Result<Self> {
+        options.jobs.get_or_insert(1);
         let version = labs.as_ref().and_then(|labs| labs.version.clone());
         let cluster = ClusterSummary { version, members: LabConditions::member_names() };
         let mut drill = Self { options, etcd, cluster, launch, labs, first_lab: Mutex::default() };
@@ -180,23 +186,13 @@ impl EtcdDrill {
         notes
     }
 
-    /// `in-a-row` gets the number after `last_round`.
+    /// `last_round` is the number of the drill's last round, which may be one with two copies.
     pub(super) fn run(&self, stage: &Stage, last_round: usize) {
-        let mut rounds = self.etcd.numbered();
-        let has_series = self.etcd.has_series(&self.options.gate);
-        if has_series {
-            rounds.push((last_round + 1, &IN_A_ROW));
-        }
-        let wanted = match self.options.jobs {
-            Some(given) => Wanted::Exactly(given),
-            None if has_series => Wanted::AtMost(useful_jobs(&rounds)),
-            None => Wanted::Exactly(1),
-        };
-        let gets_one_job = self.options.jobs.map_or(!has_series, |given| given > 1 && max_jobs(&rounds) == 1);
-        if gets_one_job && rounds.len() > 1 {
+        let rounds = self.etcd.rounds_for_jobs(&self.options, last_round);
+        if self.options.jobs > Some(1) && rounds.len() > 1 && max_jobs(&rounds) == 1 {
             stage.record.note("running 1 job, because damage can build up over these rounds".into());
         }
-        Jobs::run(stage, wanted, rounds, max_jobs, |jobs, rounds| {
+        Jobs::run(stage, self.options.jobs, rounds, max_jobs, |jobs, rounds| {
             let pass = Pass::new(self, rounds);
             jobs.start_all(|job| pass.run(job));
         });

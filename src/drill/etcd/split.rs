@@ -43,13 +43,6 @@ pub(super) fn max_jobs(rounds: &[Round]) -> usize {
     group(rounds).len()
 }
 
-/// More jobs would only wait for the longest group, even if the service uses every member.
-pub(super) fn useful_jobs(rounds: &[Round]) -> usize {
-    let longest = |jobs| split_rounds(rounds, jobs, MAX_TURNS).iter().map(|share| length(share, MAX_TURNS)).max();
-    let max = max_jobs(rounds);
-    (1..max).find(|jobs| longest(*jobs) == longest(max)).unwrap_or(max)
-}
-
 /// The rounds of a group must run in one job.
 fn group(rounds: &[Round]) -> Vec<Vec<Round>> {
     let (outages, others): (Vec<_>, Vec<_>) = rounds.iter().partition(|(_, plan)| plan.is_outage());
@@ -117,9 +110,8 @@ mod tests {
 
     #[test]
     fn two_short_rounds_share_a_job_beside_a_long_one() {
-        assert_eq!(useful_jobs(&numbered("flap-host dead-host election")), 2);
-        assert_eq!(useful_jobs(&numbered("all-silent start-alone election")), 3);
-        assert_eq!(useful_jobs(&numbered("all-silent all-refused flap-process flap-host")), 2);
+        let shares = split_rounds(&numbered("flap-host dead-host election"), 2, MAX_TURNS);
+        assert_eq!(shares.iter().map(|share| names(share)).collect::<Vec<_>>(), ["dead-host", "flap-host election"]);
     }
 
     #[test]

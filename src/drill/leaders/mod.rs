@@ -88,7 +88,7 @@ impl LeadersDrill {
         if self.options.may_have_several_jobs() {
             rounds.sort_by_key(|(_, plan)| Reverse(plan.length_in_ttls()));
         }
-        Jobs::run(stage, self.options.jobs.into(), rounds, <[_]>::len, |jobs, rounds| {
+        Jobs::run(stage, self.options.jobs, rounds, <[_]>::len, |jobs, rounds| {
             jobs.schedule(rounds, |job, number, plan| {
                 let mut tested = TestedMembers::default();
                 job.run_turns(number, plan.name, plan.name, |step| {

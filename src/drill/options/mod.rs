@@ -81,7 +81,7 @@ pub(crate) struct Options {
     pub(crate) service: Option<Service>,
     /// The shell command of `--setup`.
     pub(crate) setup: Option<String>,
-    /// How many rounds run at the same time. `None` lets drill choose, which needs private labs.
+    /// How many rounds run at the same time. `None` lets drill choose, which needs a fresh lab for each round.
     pub(crate) jobs: Option<usize>,
     /// Whether the client runs in the drill's only target, rather than in playdead's own namespace.
     pub(crate) is_inside: bool,

@@ -55,7 +55,7 @@ impl PeerDrill {
         let run = |job: Job, round: &Round, step: &Step| {
             job.run_step(&self.setup, step, |context| round.run(context, shared, None))
         };
-        Jobs::run(stage, self.setup.options.jobs.into(), with_faults(&rounds), <[_]>::len, |jobs, pass| {
+        Jobs::run(stage, self.setup.options.jobs, with_faults(&rounds), <[_]>::len, |jobs, pass| {
             run_pass(jobs, &rounds[0], pass, run);
         });
         stage.keep_work_files(&self.setup, None);

@@ -39,7 +39,7 @@ impl ServerDrill {
     pub(in crate::drill) fn run(&self, stage: &Stage) {
         let shared = &Shared::default();
         let rounds = self.rounds();
-        Jobs::run(stage, self.options.jobs.into(), with_faults(&rounds), <[_]>::len, |jobs, pass| {
+        Jobs::run(stage, self.options.jobs, with_faults(&rounds), <[_]>::len, |jobs, pass| {
             let labs: Vec<_> = pass.iter().map(|_| Mutex::new(None)).collect();
             run_pass(jobs, &rounds[0], pass, |job, round, step| {
                 let end = self.run_round(job, round, step, shared, &mut lock(&labs[job.number - 1]));

@@ -54,8 +54,6 @@ pub(crate) struct Footprint {
     has_engine: bool,
     /// The commands inherit these open files from playdead's caller.
     open_files: Vec<PathBuf>,
-    /// The work directory, if each round starts a new client in it.
-    inherited_directory: Option<PathBuf>,
     seen: Mutex<Seen>,
 }
 
@@ -80,9 +78,8 @@ impl Drop for WatchedCommand {
 }
 
 impl Footprint {
-    pub(super) fn watching_files(has_engine: bool, inherited_directory: Option<PathBuf>) -> Self {
-        let mut footprint =
-            Self { has_engine, inherited_directory, open_files: held_by(ProcessId::own()), ..Self::default() };
+    pub(super) fn watching_files(has_engine: bool) -> Self {
+        let mut footprint = Self { has_engine, open_files: held_by(ProcessId::own()), ..Self::default() };
         footprint.watch = footprint.or_blind(WriteWatch::new());
         footprint
     }
@@ -154,13 +151,6 @@ impl Footprint {
         }
         let is_private = |link: &Path| is_in_temporary_directory(link) && is_gone_or_random(link, start);
         links.into_iter().find(|link| !self.is_harmless(link) && !is_private(link))
-    }
-
-    /// Whether a job's next client would find files of the previous one.
-    pub(crate) fn has_inheritance(&self) -> bool {
-        self.inherited_directory
-            .as_ref()
-            .is_some_and(|path| path.read_dir().is_ok_and(|mut files| files.next().is_some()))
     }
 
     /// Why writes may be missing.

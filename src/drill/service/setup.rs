@@ -94,9 +94,7 @@ impl Setup {
 
     pub(super) fn in_lab(mut self, lab: Arc<PrivateLab>) -> Self {
         if self.options.may_have_several_jobs() {
-            let has_client_per_round = lab.has_own_server() && lab.hosts.len() == 1;
-            let inherited = if has_client_per_round { Some(self.work.value().into()) } else { None };
-            self.footprint = Arc::new(Footprint::watching_files(self.work.is_for_containers, inherited));
+            self.footprint = Arc::new(Footprint::watching_files(self.work.is_for_containers));
         }
         Self { lab: Some(lab), ..self }
     }

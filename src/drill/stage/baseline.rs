@@ -37,7 +37,6 @@ impl Execution<'_> {
         let followed_since = self.follow_service(unknown, warm)?;
         let warm = warm.last;
         self.phase("observing the client");
-        self.context.job.begin_measuring(self.context.setup);
         let is_done = |log: &Log, now| {
             // An exit replaces the trace by one success, so there must be a streak again.
             log.trace

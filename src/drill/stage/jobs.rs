@@ -1,6 +1,8 @@
 //! Runs rounds in jobs, and keeps the jobs from changing a verdict.
 //!
-//! Unless the user has given their number, the first job runs alone until it has observed the service without a fault.
+//! drill chooses their number only for rounds that share nothing with each other, which are those of `--leads`. The
+//! first job then runs alone until it has observed the service without a fault.
+//!
 //! A round that other jobs may have decided is set aside, and runs once more in a second pass with fewer jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,20 +21,6 @@ use crate::linux::thread::{at_once, lock};
 use crate::record::Event;
 
 const MOVE_ADVICE: &str = "move it into $PLAYDEAD_WORK";
-
-/// How many jobs a drill wants.
-#[derive(Clone, Copy)]
-pub(crate) enum Wanted {
-    Exactly(usize),
-    /// As many as fit on the machine.
-    AtMost(usize),
-}
-
-impl From<Option<usize>> for Wanted {
-    fn from(given: Option<usize>) -> Self {
-        given.map_or(Self::AtMost(usize::MAX), Self::Exactly)
-    }
-}
 
 /// One pass over some rounds.
 pub(crate) struct Jobs<'a> {
@@ -83,10 +71,10 @@ pub(crate) struct Job<'a> {
 
 impl<'a> Jobs<'a> {
     /// Calls `run_pass` for `rounds`, and again for those that it sets aside. Each round has its number.
-    /// `max_jobs` says how many jobs can share some rounds.
+    /// `max_jobs` says how many jobs can share some rounds. Without a `count`, as many run as fit on the machine.
     pub(crate) fn run<T: Copy>(
         stage: &'a Stage<'a>,
-        wanted: Wanted,
+        count: Option<usize>,
         mut rounds: Vec<(usize, T)>,
         max_jobs: fn(&[(usize, T)]) -> usize,
         mut run_pass: impl FnMut(&Self, &[(usize, T)]),
@@ -94,14 +82,14 @@ impl<'a> Jobs<'a> {
         if rounds.is_empty() {
             return;
         }
-        let first = Self::new(stage, wanted, max_jobs(&rounds));
+        let first = Self::new(stage, count, max_jobs(&rounds));
         run_pass(&first, &rounds);
 
         let State { set_aside, needs_one_job, .. } = take(&mut *lock(&first.state));
         rounds.retain(|(number, _)| set_aside.contains(number));
         if !rounds.is_empty() && !stage.has_ended() {
             let fewer = if needs_one_job { 1 } else { first.count() / 2 };
-            let second = Self { is_second_pass: true, ..Self::new(stage, Wanted::Exactly(fewer), max_jobs(&rounds)) };
+            let second = Self { is_second_pass: true, ..Self::new(stage, Some(fewer), max_jobs(&rounds)) };
             stage.record.note(format!(
                 "repeating {} with {}",
                 plural(rounds.len(), "round"),
@@ -111,14 +99,13 @@ impl<'a> Jobs<'a> {
         }
     }
 
-    fn new(stage: &'a Stage<'a>, wanted: Wanted, max_jobs: usize) -> Self {
-        let (Wanted::Exactly(count) | Wanted::AtMost(count)) = wanted;
+    fn new(stage: &'a Stage<'a>, count: Option<usize>, max_jobs: usize) -> Self {
         let jobs = Self {
             stage,
-            most: count.min(max_jobs),
+            most: count.unwrap_or(max_jobs).min(max_jobs),
             count: OnceLock::new(),
             counted: CancelToken::new(),
-            is_automatic: matches!(wanted, Wanted::AtMost(_)),
+            is_automatic: count.is_none(),
             is_second_pass: false,
             start: SystemTime::now(),
             readings: Mutex::default(),
@@ -222,10 +209,6 @@ impl<'a> Jobs<'a> {
         if let Some(path) = written.or_else(|| footprints.first()?.find_fixed_link(self.start)) {
             return Some(format!("jobs would share the written file {}; {MOVE_ADVICE}", path.display()));
         }
-        if footprints.iter().any(|footprint| footprint.has_inheritance()) {
-            let advice = "if it cannot, give --jobs";
-            return Some(format!("damage can build up over the rounds in the client's $PLAYDEAD_WORK; {advice}"));
-        }
         let problem = footprints.iter().find_map(|footprint| footprint.blind_spot())?;
         Some(format!("drill cannot see whether jobs would share files: {problem}"))
     }
@@ -257,7 +240,7 @@ impl Job<'_> {
         lock(&self.jobs.state).ended_jobs + 1 < self.jobs.count()
     }
 
-    pub(crate) fn is_measuring(self) -> bool {
+    fn is_measuring(self) -> bool {
         self.jobs.count.get().is_none()
     }
 

@@ -24,7 +24,7 @@ pub(super) use self::context::RoundContext;
 pub(super) use self::details::{indented, sections};
 pub(super) use self::diagnosis::Symptoms;
 pub(super) use self::execution::{Execution, MAX_STARTS, is_overdue};
-pub(super) use self::jobs::{Job, Jobs, Wanted};
+pub(super) use self::jobs::{Job, Jobs};
 pub(super) use self::results::{Stage, Step, StepEnd};
 pub(super) use self::review::Conclusive;
 pub(super) use self::steps::Steps;

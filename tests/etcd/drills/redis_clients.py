@@ -80,6 +80,28 @@ def polls_rarely():
         time.sleep(2.8)
 
 
+def leaks_slots():
+    """Takes one of two slots on the server, and another one after each error."""
+    slot = None
+
+    def work():
+        nonlocal slot
+        taken, slot = slot, None
+        if taken is None:
+            taken = next((name for name in ("a", "b") if client.set(name, "", nx=True)), None)
+        if taken is None:
+            raise redis.RedisError("no free slot")
+        client.ping()
+        slot = taken
+
+    def leave(*_):
+        client.delete(slot or "none")
+        sys.exit()
+
+    signal.signal(signal.SIGTERM, leave)
+    repeat(work)
+
+
 def trusts_timer():
     """A leader that steps down in time, but does not expect its lock to vanish earlier."""
     while not when_possible(lambda: client.set("lock", "", nx=True, ex=TTL)):

@@ -6,7 +6,7 @@ import os
 import sys
 import threading
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 from http.client import HTTPConnection
 
 import agent
@@ -159,6 +159,30 @@ class LeaksInLongOutages(Poller):
         if not self.slots:
             print("waiting for a free slot")
             wait_forever()
+
+
+class LeaksWhileMemberIsDown(Poller):
+    """Monitors every member. Has a pool of four slots, and loses one whenever a member is down for more than 5 s."""
+
+    slots = 4
+
+    def hold_lock(self):
+        for member in Etcd(None).members:
+            in_background(self.monitor, member)
+        wait_forever()
+
+    def monitor(self, member):
+        last_reply = time.monotonic()
+        while self.slots > 0:
+            with suppress(OSError), closing(HTTPConnection(member, timeout=1)) as connection:
+                connection.request("GET", "/version")
+                connection.getresponse().read()
+                if time.monotonic() > last_reply + 5:
+                    self.slots -= 1
+                last_reply = time.monotonic()
+            time.sleep(0.5)
+        print("no free slot", flush=True)
+        os._exit(1)
 
 
 class Deadlocks(Poller):

@@ -43,8 +43,6 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut options: Options,
     let conditions = args.lab_conditions();
     if source == Source::PrivateLab {
         options.selectors.push(TargetSelector::Node(service_node(args.copy_hosts())));
-    } else {
-        options.jobs.get_or_insert(1);
     }
     place_service(&mut options)?;
     let etcd = EtcdOptions { plans, always: args.always.clone(), when_alone: args.when_alone.clone() };
@@ -69,14 +67,14 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut options: Options,
     if source == Source::PrivateLab {
         prepare_for_labs(args, &mut options, &[&container]);
         let version = conditions.etcd_version()?;
-        check_space_for_labs(options.jobs.unwrap_or(1).min(etcd.max_jobs(&options.gate).max(pair_rounds.len())))?;
+        check_space_for_labs(options.jobs.unwrap_or(1).min(etcd.max_jobs(&options).max(pair_rounds.len())))?;
         labs = Some(PrivateLabs { conditions: conditions.clone(), copies: args.copy_hosts(), version });
     }
-    let with_one_copy =
-        EtcdDrill::new(options, etcd, launch.clone(), labs, |options| connect(selection, args, options, source))?;
+    let with_one_copy = EtcdDrill::new(options.clone(), etcd, launch.clone(), labs, |options| {
+        connect(selection, args, options, source)
+    })?;
     let drill = match pair {
         Some(pair) => {
-            let options = with_one_copy.options.clone();
             let labs = Labs::Etcd { conditions, with_one_copy: Box::new(with_one_copy) };
             Drill::Leaders(LeadersDrill { options, pair, launch, labs })
         }

@@ -26,8 +26,7 @@ pub(super) fn peer_options(args: &DrillArgs) -> Result<PeerOptions> {
     })
 }
 
-pub(super) fn run(selection: &Selection, args: &DrillArgs, mut options: Options, json: bool) -> Result<ExitCode> {
-    options.jobs.get_or_insert(1);
+pub(super) fn run(selection: &Selection, args: &DrillArgs, options: Options, json: bool) -> Result<ExitCode> {
     let peer = peer_options(args)?;
     peer.check(&options, &selection.cluster).map_err(Usage)?;
     let privilege = child::privilege(args.user.as_deref(), args.privileged)?;

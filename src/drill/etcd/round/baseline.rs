@@ -16,7 +16,6 @@ use crate::record::{EtcdRound, RoundReport};
 
 /// For how long the round without a fault observes the working service.
 pub(super) const BASELINE: Duration = Duration::from_secs(5);
-const MEASUREMENT_WITH_ALWAYS: Duration = Duration::from_secs(3);
 /// The revision of a cluster in which no key has been written.
 const EMPTY_REVISION: i64 = 1;
 
@@ -106,7 +105,6 @@ impl State<'_> {
         execution.client.log().judge = Some(baseline.judge);
         self.pace = baseline.pace;
         execution.start_always()?;
-        execution.finish_measuring()?;
         self.forgive_always(execution.client);
 
         let log = execution.client.log();
@@ -145,18 +143,6 @@ impl Execution<'_> {
             Some(failure) => bail!("--always fails without a fault: {failure}"),
             None => Ok(()),
         }
-    }
-
-    /// `--always` has only just started, and adds to what a job needs.
-    fn finish_measuring(&mut self) -> Result<()> {
-        let &RoundContext { job, setup, .. } = self.context;
-        if self.client.always.is_some() && job.is_measuring() {
-            job.begin_measuring(setup);
-            let end = self.client.now() + MEASUREMENT_WITH_ALWAYS;
-            self.wait(|_, now| now > end)?;
-        }
-        job.finish_measuring(setup);
-        Ok(())
     }
 
     /// Like [`wait`](Self::wait), for a condition on more than the log.

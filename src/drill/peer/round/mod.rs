@@ -152,8 +152,6 @@ impl Attempt<'_> {
         }
         let (baseline, report) = observed?;
         self.shared.baseline.get_or_init(|| baseline);
-        let context = self.execution.context;
-        context.job.finish_measuring(context.setup);
         Ok(report)
     }
 

@@ -7,7 +7,7 @@ permissions:
 jobs:
   failover:
     runs-on: ubuntu-24.04 # includes Rust and passwordless sudo
-    timeout-minutes: 20
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
 

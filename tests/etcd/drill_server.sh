@@ -61,7 +61,7 @@ test_the_redis_example_has_two_leaders() {
 
 # tier: slow
 test_the_fixed_redis_example_passes_every_round() {
-  PATH=/usr/bin:$PATH TTL=5 FIXED=1 ./drill.sh --json >drill.json 2>drill.log || fail "$(cat drill.log drill.json)"
+  PATH=/usr/bin:$PATH TTL=5 FIXED=1 ./drill.sh --jobs 5 --json >drill.json 2>drill.log || fail "$(cat drill.log drill.json)"
   holds '.rounds | length == 10 and all(.code == "ok")'
   # Its alarm ends the frozen leader, which must not start again before the freeze is over.
   holds '.rounds[] | select(.kind == "leader-frozen") | .copies[0].each_second | test("^L+\\|-+\\|")'

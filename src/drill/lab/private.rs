@@ -65,11 +65,6 @@ impl PrivateLab {
         &self.layout.name
     }
 
-    /// Whether it is a lab [for a server](Self::for_server).
-    pub(crate) fn has_own_server(&self) -> bool {
-        self.layout.members == 0
-    }
-
     /// It exists only in a lab [for a server](Self::for_server).
     pub(crate) fn server_host(&self) -> LabHost {
         LabHost::of(&self.layout, Role::Server)

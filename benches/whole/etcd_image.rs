@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::Extent;
 use crate::contest::{Contest, Turn};
-use crate::default_drills::FEW_ROUNDS;
+use crate::jobs::FEW_ROUNDS;
 use crate::process::{self, playdead};
 use crate::report::Row;
 

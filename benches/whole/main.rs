@@ -5,16 +5,16 @@
 
 mod connections;
 mod contest;
-mod default_drills;
-mod drill;
 mod edges;
 mod etcd_image;
 mod growth;
 mod held;
 mod inside;
+mod jobs;
 mod leaks;
 mod many;
 mod one;
+mod peer_drill;
 mod peers;
 mod places;
 mod process;
@@ -53,10 +53,12 @@ impl Extent {
 
 /// This part needs Docker, so it runs only by name.
 const IMAGE: &str = "image";
+/// This part has a table of its own, and also runs only by name.
+const JOBS: &str = "jobs";
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
-const PARTS: [(&str, Part); 19] = [
+const PARTS: [(&str, Part); 17] = [
     ("connections", connections::rows),
     ("one fault", one::rows),
     ("session", session::rows),
@@ -71,10 +73,8 @@ const PARTS: [(&str, Part); 19] = [
     ("scope", scope::rows),
     ("growth", growth::rows),
     ("start", start::rows),
-    ("drill", drill::rows),
-    ("etcd", default_drills::etcd),
-    ("leads", default_drills::leads),
-    ("server", default_drills::server),
+    ("leads", jobs::chosen),
+    (JOBS, jobs::given),
     (IMAGE, etcd_image::rows),
 ];
 
@@ -89,14 +89,16 @@ fn main() -> Result<()> {
 
     let mut rows = Vec::new();
     for (name, part) in PARTS {
-        if (named.is_empty() && name != IMAGE) || named.iter().any(|word| name.contains(word.as_str())) {
+        if (named.is_empty() && name != IMAGE && name != JOBS) || named.iter().any(|word| name.contains(word.as_str()))
+        {
             eprintln!("bench: {name}");
             rows.extend(part(extent).with_context(|| format!("in the part {name:?}"))?);
         }
     }
     print!("{}", report::text(&rows));
     if let Some(file) = std::env::var_os("PLAYDEAD_BENCH_TABLE").map(PathBuf::from) {
-        let text = format!("{}\n{}", summary::markdown(&rows)?, report::markdown(&rows));
+        let table = if named == [JOBS] { summary::JOBS } else { summary::MAIN };
+        let text = format!("{}\n{}", summary::markdown(table, &rows)?, report::markdown(&rows));
         std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
     }
     Ok(())

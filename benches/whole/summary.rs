@@ -1,4 +1,4 @@
-//! The table of docs/evidence/bench.md.
+//! The tables of docs/evidence/bench.md.
 
 use std::fmt::Write;
 
@@ -7,7 +7,9 @@ use anyhow::{Context, Result};
 use crate::report::{Row, number};
 
 /// The task and baseline in the table, followed by their names in the full results.
-const ROWS: [[&str; 4]; 34] = [
+type Table = &'static [[&'static str; 4]];
+
+pub(crate) const MAIN: Table = &[
     ["`dead-process`, 1 connection", "`kill -9`", "dead-process, until the last EOF of 1", "kill -9"],
     ["`dead-process`, 100 connections", "`kill -9`", "dead-process, until the last EOF of 100", "kill -9"],
     ["`dead-process`, 2,000 connections", "`kill -9`", "dead-process, until the last EOF of 2000", "kill -9"],
@@ -57,18 +59,20 @@ const ROWS: [[&str; 4]; 34] = [
     ],
     ["`slow --rate 10mbit`", "tbf", "slow --rate 10mbit, TCP throughput", "tbf"],
     ["`slow --delay 10ms` error", "", "slow --delay 10ms, error to the peer", ""],
-    ["`drill PEER --jobs 5`", "`--jobs 1`", "drill --jobs 5", "serial drill"],
-    ["`drill --etcd --jobs 6`", "`--jobs 1`", "drill --etcd --jobs 6", "one job"],
     ["`drill --etcd --leads`", "`--jobs 1`", "drill --etcd --leads", "one job"],
-    ["`drill --server --jobs 7`", "`--jobs 1`", "drill --server --jobs 7", "one job"],
     ["`drill --server --leads`", "`--jobs 1`", "drill --server --leads", "one job"],
+];
+pub(crate) const JOBS: Table = &[
+    ["`drill PEER --jobs 5`", "`--jobs 1`", "drill --jobs 5", "one job"],
+    ["`drill --etcd --jobs 6`", "`--jobs 1`", "drill --etcd --jobs 6", "one job"],
+    ["`drill --server --jobs 7`", "`--jobs 1`", "drill --server --jobs 7", "one job"],
 ];
 pub(crate) const NFT: &str = "nft -f, nft delete table";
 
 /// Fails if `rows` lacks one of the results.
-pub(crate) fn markdown(rows: &[Row]) -> Result<String> {
+pub(crate) fn markdown(table: Table, rows: &[Row]) -> Result<String> {
     let mut text = "| Task | Compared with | playdead | Baseline | Ratio |\n|---|---|--:|--:|--:|\n".to_owned();
-    for [task, baseline, full_task, full_baseline] in ROWS {
+    for &[task, baseline, full_task, full_baseline] in table {
         let is_wanted =
             |row: &&Row| row.what == full_task && row.beside.as_ref().map_or("", |(name, ..)| name) == full_baseline;
         let row = rows.iter().find(is_wanted).with_context(|| format!("no result for {full_task:?}"))?;

@@ -15,7 +15,7 @@ use crate::report::Row;
 /// Sends a request every 50 ms, and reconnects after an error.
 const CLIENT: &str = include_str!("../../tests/kernel/drill/drill_client.py");
 
-pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
+pub(crate) fn row(extent: Extent) -> Result<Row> {
     let places = Places::pair("drill")?;
     let listener = places.open(1)?.run(|| TcpListener::bind("10.99.0.2:7000"))??;
     thread::spawn(move || {
@@ -30,5 +30,5 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
         Box::new(move || Ok(vec![process::output(playdead(), &words)?.1 / 1e3]))
     });
     let contest = Contest::without_warm_up(1, &mut turns)?;
-    Ok(vec![Row::of(&contest, "drill --jobs 5", 0, 0, ("serial drill", 1)).unit("s")])
+    Ok(Row::of(&contest, "drill --jobs 5", 0, 0, ("one job", 1)).unit("s"))
 }

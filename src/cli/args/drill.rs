@@ -87,7 +87,7 @@ pub(crate) struct DrillArgs {
     /// Without this option, a slow shell command is started no faster than it ran in the round without a fault.
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "request", hide_short_help = true)]
     pub(crate) every: Option<Duration>,
-    /// Number of parallel rounds [default: 1, or as many as fit for the rounds of --leads].
+    /// Number of parallel rounds [default: 1; automatic with --leads].
     ///
     /// With --server or --etcd, each job has its own server or cluster, copy of the service, loopback and
     /// `$PLAYDEAD_WORK`. If two jobs write the same file, drill falls back to one job. Several jobs are faster, but can

@@ -27,7 +27,10 @@ choice_beside() { choice_is "$1" "${pair_on_redis[@]}" -- sh -c "$2"$'\nexec ./r
 test_a_fixed_path_means_one_job() {
   mkdir /run/fixed
   choice_beside "1 job, .* $PWD/state; .*PLAYDEAD_WORK" 'date >state'
-  choice_beside '1 job, .* /run/fixed/renamed;' 'new=$(mktemp /run/fixed/XXXXXX); date >"$new"; mv "$new" /run/fixed/renamed'
+  # drill sees the first file only under its temporary name.
+  choice_beside '1 job, .* /run/fixed/renamed;' 'new=$(mktemp /run/fixed/AXXXXX); date >"$new"; sleep 1; mv "$new" /run/fixed/renamed
+    new=$(mktemp /run/fixed/AXXXXX); exec 7>"$new"; mv "$new" /run/fixed/renamed; date >&7; exec 7>&-'
+  choice_beside '1 job, .* /run/fixed/removed;' 'date >/run/fixed/removed; rm /run/fixed/removed'
   choice_beside "1 job, .* $PWD/current;" 'ln -sf 42 current'
   choice_beside '1 job, .* /run/fixed/fifo;' 'mkfifo /run/fixed/fifo; exec 8<>/run/fixed/fifo'
   choice_beside '1 job, .* /run/fixed/lock;' 'exec 9>/run/fixed/lock'

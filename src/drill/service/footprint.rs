@@ -134,13 +134,19 @@ impl Footprint {
     /// One of those that the same commands would also write in another job. `start` is that of the drill.
     pub(crate) fn find_fixed_path(&self, start: SystemTime) -> Option<PathBuf> {
         self.read_writes();
+        let mut gone = None;
         for (path, first_write) in &lock(&self.seen).written {
             let may_be_private = first_write.elapsed() < SHORT_LIFE || is_gone_or_random(path, start);
-            if !is_in_temporary_directory(path) || !may_be_private {
+            if is_in_temporary_directory(path) && may_be_private {
+                continue;
+            }
+            if path.exists() {
                 return Some(path.clone());
             }
+            // It may be the first name of a renamed file, which the user would not recognize.
+            gone.get_or_insert(path.clone());
         }
-        None
+        gone
     }
 
     /// The same for the symbolic links of any job.

@@ -27,6 +27,7 @@ pub(crate) struct CensusLog(Mutex<Vec<(Instant, Census)>>);
 pub(crate) fn take_censuses(etcd: &Etcd, health: &HealthLog, log: &CensusLog, stop: &CancelToken) {
     let names = etcd.names();
     let mut pause = Duration::ZERO;
+    let mut most_watches = 0;
     while stop.sleep(pause) {
         let start = Instant::now();
         let mut census = Census::default();
@@ -41,9 +42,11 @@ pub(crate) fn take_censuses(etcd: &Etcd, health: &HealthLog, log: &CensusLog, st
         }
         etcd.has_v2_client.fetch_or(census.has_v2_client(), Ordering::Relaxed);
 
-        // Waiting for a failed member costs nothing.
-        let work = if census.has_all_members() { start.elapsed() } else { Duration::ZERO };
-        pause = (work * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE);
+        // Waiting for a failed member costs nothing. And rare readings could all miss a watch that comes and goes.
+        let watches = census.watches_without(&[]);
+        most_watches = most_watches.max(watches);
+        let is_steady = census.has_all_members() && watches == most_watches;
+        pause = if is_steady { (start.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE) } else { MIN_PAUSE };
         lock(&log.0).push((start, census));
     }
 }

@@ -44,7 +44,7 @@ impl Census {
         self.watches.values().flatten().any(|member| member.has_v2_client)
     }
 
-    fn watches_without(&self, excluded: &[String]) -> u64 {
+    pub(crate) fn watches_without(&self, excluded: &[String]) -> u64 {
         let others = self.watches.iter().filter(|(member, _)| !excluded.contains(member));
         others.map(|(_, watches)| watches.unwrap_or_default().open).sum()
     }

@@ -166,6 +166,13 @@ test_a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend_routed_wi
 test_other_kinds_and_ipv6_apply_through_a_service() {
   node bridged
   publish
+  # The client's own rules have already applied the loss to direct traffic. This comes first, because the faults below
+  # leave connections to the Service that keep retransmitting.
+  playdead lossy 10.0.0.3 --percent 50 --netns n1
+  ip netns exec n1 ping -c 40 -i 0.01 -W 0.1 10.0.0.3 || true
+  node_faults | jq -en 'input | length == 1 and .[0].hits.to.packets + .[0].hits.from.packets == 0'
+  playdead heal --netns n1
+
   under() {
     playdead $1 --netns n1
     is "$2" "${@:3}"
@@ -179,11 +186,6 @@ test_other_kinds_and_ipv6_apply_through_a_service() {
   under "lossy 10.0.0.3 --percent 100" TimeoutError ask 1 10.96.0.1 81
   under "dead-host 10.0.0.3:9" "n3 n4" service 1
   under "dead-host 10.0.0.2/31" "TimeoutError n4" service 1
-
-  # The client's own rules have already applied the loss to direct traffic.
-  playdead lossy 10.0.0.3 --percent 50 --netns n1
-  ip netns exec n1 ping -c 40 -i 0.01 -W 0.1 10.0.0.3 || true
-  node_faults | jq -en 'input | length == 1 and .[0].hits.to.packets + .[0].hits.from.packets == 0'
 }
 
 # tier: slow

@@ -7,7 +7,10 @@ source "$TESTS/kit/src/cluster.sh"
 hosts 3
 for i in 1 2 3; do ip -n n$i addr add fd00::$i/64 dev eth0 nodad; done
 for i in 2 3; do
-  spawn $i http python3 -m http.server --bind :: 80
+  # On a busy machine, the checks would fill http.server's own accept queue of 5.
+  spawn $i http python3 -c 'import runpy, socketserver
+socketserver.TCPServer.request_queue_size = 1024
+runpy.run_module("http.server", run_name="__main__")' --bind :: 80
   eventually curl -so /dev/null 10.0.0.$i
 done
 member() { echo "nodes.n$1 = { ${2:-netns = \"n$1\"}, addresses = [\"$prefix$1\"], check = { http = \"/\" }, client-port = 80, peer-port = 80 }"; }

@@ -54,7 +54,8 @@ test_another_clients_watch_does_not_count_for_a_service_that_drill_starts() {
   has_no_rules
 
   keep_replacing_a_watch_on_m2
-  drill 3 $url "${brief[@]}" --kinds dead-host --request ./works.sh -- env PINNED=10.0.0.1:2379 ./variants.py PinsQuietWatch
+  drill 3 $url --down 9s --max-gap 7s --every 500ms --kinds dead-host --request ./works.sh -- \
+    env PINNED=10.0.0.1:2379 ./variants.py PinsQuietWatch
   holds '.rounds[1].code == "watches-missing"'
 }
 

@@ -81,8 +81,8 @@ class KeepsConnection(Poller):
 class PinsQuietWatch(Poller):
     """Also has a watch without events at $PINNED, and never opens it again."""
 
-    # After a shorter wait for a dead host, drill could not tell the failover from answers out of a cache.
-    timeout = 2
+    # drill tells a failover from answers out of a cache only if the wait is well above a request on a busy machine.
+    timeout = 3
 
     def hold_lock(self):
         etcd = Etcd("no-timeout")

@@ -42,7 +42,7 @@ pub(crate) fn take_censuses(etcd: &Etcd, health: &HealthLog, log: &CensusLog, st
         }
         etcd.has_v2_client.fetch_or(census.has_v2_client(), Ordering::Relaxed);
 
-        // Waiting for a failed member costs nothing. And rare readings could all miss a watch that comes and goes.
+        // A member's timeout is not load, and a long pause could put every reading into a flap's down phase.
         let watches = census.watches_without(&[]);
         most_watches = most_watches.max(watches);
         let is_steady = census.has_all_members() && watches == most_watches;

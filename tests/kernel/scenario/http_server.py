@@ -1,8 +1,10 @@
-"""An HTTP server for health checks: `http_server.py PORT ROUTES`.
+"""An HTTP server for health checks: `http_server.py PORT ROUTES [--ipv6]`.
 
 Each line of the file ROUTES is `PATH STATUS [LOCATION]`. The file is read for every request.
+With `--ipv6`, it accepts both IP families.
 """
 
+import socket
 import socketserver
 import sys
 from http.server import BaseHTTPRequestHandler
@@ -20,6 +22,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 class Server(socketserver.ThreadingTCPServer):
+    address_family = socket.AF_INET6 if "--ipv6" in sys.argv else socket.AF_INET
     allow_reuse_address = True
     request_queue_size = 4096
 

@@ -6,11 +6,9 @@ source "$TESTS/kit/src/cluster.sh"
 # n1 is the client and the observer, and n2 and n3 are members. `run STEP...` leaves its record in `out`.
 hosts 3
 for i in 1 2 3; do ip -n n$i addr add fd00::$i/64 dev eth0 nodad; done
+echo '/ 200' >routes
 for i in 2 3; do
-  # On a busy machine, the checks would fill http.server's own accept queue of 5.
-  spawn $i http python3 -c 'import runpy, socketserver
-socketserver.TCPServer.request_queue_size = 1024
-runpy.run_module("http.server", run_name="__main__")' --bind :: 80
+  spawn $i http python3 "$TESTS/kernel/scenario/http_server.py" 80 routes --ipv6
   eventually curl -so /dev/null 10.0.0.$i
 done
 member() { echo "nodes.n$1 = { ${2:-netns = \"n$1\"}, addresses = [\"$prefix$1\"], check = { http = \"/\" }, client-port = 80, peer-port = 80 }"; }

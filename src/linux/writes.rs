@@ -2,31 +2,58 @@
 //!
 //! Each command has a mount namespace of its own, and the marks are on that namespace's mounts. So no other process
 //! causes an event, and none is lost because its process has exited. A container has other mounts, and is not seen.
-//! Such marks do not report directories, links or removals.
+//! Such marks do not report directories, links, removals or renames. To learn their new names, the watch keeps the
+//! latest written files open.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use anyhow::{Context, Result, ensure};
 use nix::errno::Errno;
-use nix::fcntl::AT_FDCWD;
+use nix::fcntl::{AT_FDCWD, OFlag, open};
 use nix::sys::fanotify::{EventFFlags, Fanotify, FanotifyEvent, InitFlags, MarkFlags, MaskFlags};
+use nix::sys::stat::{Mode, fstat};
 use procfs_core::net::UnixNetEntries;
 use procfs_core::process::MountInfo;
 
 use super::process::{self, has_own_root, mounts};
+use super::thread::lock;
 use crate::id::ProcessId;
 
 /// A read that has left events in the queue returns at least this many.
 const FULL_READ: usize = 100;
 const DELETED: &str = " (deleted)";
+/// Each job has a watch, and together they must stay well below the usual limit of 1024 open files.
+const MAX_FOLLOWED: usize = 32;
 
 pub(crate) struct WriteWatch {
     group: Fanotify,
     mount_points: Vec<PathBuf>,
+    /// In the order of their latest writes.
+    followed: Mutex<VecDeque<FollowedFile>>,
+}
+
+/// A written file that may still be renamed.
+struct FollowedFile {
+    /// Opened in playdead's own mount namespace, so that its path stays whole after the command has ended.
+    descriptor: OwnedFd,
+    device_and_inode: (u64, u64),
+}
+
+impl FollowedFile {
+    fn open(path: &Path) -> nix::Result<Self> {
+        let descriptor = open(path, OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC, Mode::empty())?;
+        let status = fstat(&descriptor)?;
+        Ok(Self { descriptor, device_and_inode: (status.st_dev, status.st_ino) })
+    }
+
+    fn is_removed(&self) -> bool {
+        fstat(&self.descriptor).is_ok_and(|status| status.st_nlink == 0)
+    }
 }
 
 impl WriteWatch {
@@ -39,7 +66,7 @@ impl WriteWatch {
         .context("cannot use fanotify")?;
         let mounts = mounts(Path::new("/proc/self")).context("cannot list the mounts")?;
         let mount_points = mounts.into_iter().filter(holds_files).map(|mount| mount.mount_point).collect();
-        Ok(Self { group, mount_points })
+        Ok(Self { group, mount_points, followed: Mutex::default() })
     }
 
     /// Watches the mount namespace of this thread. The events have whole paths only while the result is open.
@@ -59,15 +86,36 @@ impl WriteWatch {
         Ok(namespace)
     }
 
-    /// Adds the files written since the last call. One that has been renamed meanwhile has its new name.
-    pub(crate) fn take_written(&self, written: &mut BTreeSet<PathBuf>) -> Result<()> {
+    /// Adds the files written since the last call, and the current names of the followed ones.
+    pub(crate) fn take_written(
+        &self,
+        written: &mut BTreeSet<PathBuf>,
+        should_follow: impl Fn(&Path) -> bool,
+    ) -> Result<()> {
+        let followed = &mut *lock(&self.followed);
+        for file in std::mem::take(followed) {
+            // A removed file keeps its last name, so this order misses no rename.
+            let is_removed = file.is_removed();
+            written.extend(current_path(&file.descriptor));
+            if !is_removed {
+                followed.push_back(file);
+            }
+        }
+
         loop {
             let events = match self.group.read_events() {
                 Err(Errno::EAGAIN) => return Ok(()),
                 events => events.context("cannot read fanotify's events")?,
             };
             for file in events.iter().filter_map(FanotifyEvent::fd) {
-                written.extend(file_behind(Path::new(&format!("/proc/self/fd/{}", file.as_raw_fd()))));
+                if let Some(path) = current_path(file)
+                    && should_follow(&path)
+                    && let Ok(opened) = FollowedFile::open(&path)
+                {
+                    follow(followed, opened);
+                }
+                // Read anew, because a rename may have made the opening fail.
+                written.extend(current_path(file));
             }
             // A command that writes in a loop would never leave the queue empty.
             if events.len() < FULL_READ {
@@ -75,6 +123,18 @@ impl WriteWatch {
             }
         }
     }
+}
+
+fn follow(followed: &mut VecDeque<FollowedFile>, file: FollowedFile) {
+    followed.retain(|other| other.device_and_inode != file.device_and_inode);
+    if followed.len() == MAX_FOLLOWED {
+        followed.pop_front();
+    }
+    followed.push_back(file);
+}
+
+fn current_path(file: impl AsFd) -> Option<PathBuf> {
+    file_behind(Path::new(&format!("/proc/self/fd/{}", file.as_fd().as_raw_fd())))
 }
 
 fn holds_files(mount: &MountInfo) -> bool {

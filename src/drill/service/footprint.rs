@@ -102,7 +102,7 @@ impl Footprint {
     fn read_writes(&self) {
         if let Some(watch) = &self.watch {
             let mut written = BTreeSet::new();
-            self.or_blind(watch.take_written(&mut written));
+            self.or_blind(watch.take_written(&mut written, |path| !self.belongs_to_tool(path)));
             self.add_paths(written);
         }
     }
@@ -116,9 +116,13 @@ impl Footprint {
     }
 
     fn is_harmless(&self, path: &Path) -> bool {
+        WorkDirectory::is_in_any_of_this_run(path) || self.belongs_to_tool(path)
+    }
+
+    fn belongs_to_tool(&self, path: &Path) -> bool {
         let text = path.to_string_lossy();
         let is_among = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
-        WorkDirectory::is_in_any_of_this_run(path) || is_among(&CACHES) || (self.has_engine && is_among(&ENGINE_FILES))
+        is_among(&CACHES) || (self.has_engine && is_among(&ENGINE_FILES))
     }
 
     fn or_blind<T>(&self, result: Result<T>) -> Option<T> {

@@ -27,6 +27,7 @@ END
   # Neither the request nor the data from Redis shows a failover.
   drill 3 --etcd --down 6s --recover-within 15s --every 1s --jobs 2 --kinds dead-process,all-refused \
     --forward 6379,2379:localhost:6379 --request 'curl -f 127.0.0.1:8000' -- sh service.sh
+  drop_repeated_attempts
   holds '[.rounds[1:][].code] == ["cached", "ok"]'
   for job in 1 2; do
     [ "$(redis-cli -n $job get beats)" -gt 10 ]

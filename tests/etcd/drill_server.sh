@@ -62,6 +62,7 @@ test_the_redis_example_has_two_leaders() {
 # tier: slow
 test_the_fixed_redis_example_passes_every_round() {
   PATH=/usr/bin:$PATH TTL=5 FIXED=1 ./drill.sh --jobs 5 --json >drill.json 2>drill.log || fail "$(cat drill.log drill.json)"
+  drop_repeated_attempts
   holds '.rounds | length == 10 and all(.code == "ok")'
   # Its alarm ends the frozen leader, which must not start again before the freeze is over.
   holds '.rounds[] | select(.kind == "leader-frozen") | .copies[0].each_second | test("^L+\\|-+\\|")'
@@ -73,6 +74,7 @@ test_only_the_restarts_find_a_leader_that_trusts_its_timer() {
   drill 3 --server "$redis" --ttl 4s --leads "$leads_by_pid" --jobs 5 \
     --kinds leader-cut-off,leader-frozen,standby-cut-off,both-alone,leader-blips,server-restart,cut-and-restart -- \
     ./redis_clients.py trusts-timer
+  drop_repeated_attempts
   holds '[.rounds[] | select(.code != "ok") | "\(.kind):\(.code)"] ==
     ["server-restart:two-leaders", "cut-and-restart:two-leaders"]'
 }
@@ -99,6 +101,7 @@ END
 # fails_only CLIENT ROUND...
 fails_only() {
   drill 3 --server "$redis" "${brief[@]}" --timeout 6s --jobs 4 -- ./redis_clients.py "$1"
+  drop_repeated_attempts
   [ "$(jq -r '.rounds[] | select(.result != "passed") | .kind' drill.json | xargs)" = "${*:2}" ] || fail "$(cat drill.json)"
   holds 'all(.rounds[]; .result != "untested")'
 }
@@ -114,6 +117,7 @@ test_real_kills_and_freezes_find_each_defect() {
 # tier: slow
 test_a_client_that_ignores_the_server_does_not_pass() {
   drill 3 --server "$redis" "${brief[@]}" --timeout 3s --jobs 4 -- sh -c 'while sleep 0.1; do echo ok; done'
+  drop_repeated_attempts
   holds '.rounds[1:] | length == 7 and all(.result == "untested")'
 }
 
@@ -139,7 +143,8 @@ test_a_server_that_escapes_the_kill_ends_the_drill() {
   elsewhere=$(findmnt -nt cgroup2 -o TARGET | sed -n 1p)/playdead-test-$RANDOM$RANDOM.scope
   echo "$elsewhere" >>"$ISOLATE_CGROUPS"
   mkdir "$elsewhere"
-  ends 1 playdead drill --server "echo \$\$ >$elsewhere/cgroup.procs; $redis --daemonize yes --pidfile ''" --privileged \
+  # The shell stays in drill's cgroup. With an empty one, drill would not wait for the daemon to listen.
+  ends 1 playdead drill --server "(echo 0 >$elsewhere/cgroup.procs; $redis --daemonize yes --pidfile ''); sleep 300" --privileged \
     --ttl 4s --leads "$leads_by_pid" --kinds server-restart -- ./redis_clients.py trusts-timer
   says 'still listens after drill has killed it'
   has_left_nothing

@@ -18,6 +18,12 @@ drill_by_default() {
 
 holds() { jq -e "$1" drill.json >/dev/null || fail "not true: $1: $(cat drill.log drill.json)"; }
 
+# On a busy machine, a drill with several jobs may repeat a round. This keeps only the attempt that has the verdict.
+drop_repeated_attempts() {
+  jq '.rounds |= map(select(.hint // "" | contains("drill repeats the round") | not))' drill.json >verdicts.json
+  mv verdicts.json drill.json
+}
+
 # results_are 'KIND:RESULT ...': a kind whose turns agree appears once.
 results_are() {
   local results

@@ -48,10 +48,13 @@ test_a_failover_without_an_error_passes() {
 
 # tier: slow
 test_a_command_is_judged_by_its_exit_code_whatever_it_prints() {
-  drill 0 --down 4s --notice-within 4s --kinds dead-process -- \
+  drill 0 --down 4s --notice-within 4s --kinds dead-process --out record -- \
     sh -c 'echo banner; echo progress >&2; exec client 10.0.0.1 --once'
   holds '.rounds[0].errors == 0'
-  each_fault '(.first_error | test("^exit 1: fatal:.*refused")) and .exited == null and .longest_gap_ms >= 2000'
+  # A run that is connected when the fault begins loses its connection. Later ones are refused.
+  each_fault '.first_error | test("^exit 1: fatal: .*(refused|reset by peer|closed by the server)$")'
+  grep -rq 'fatal: .*refused' record
+  each_fault '.exited == null and .longest_gap_ms >= 2000'
   drill 3 --down 3s --notice-within 3s --kinds hung-process,forgotten -- \
     sh -c 'while sleep 0.05; do echo working; done & client 10.0.0.1 --once'
   holds '.rounds[1] | .result == "failed" and .errors == 0 and .longest_gap_ms >= 2000'

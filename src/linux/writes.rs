@@ -2,8 +2,8 @@
 //!
 //! Each command has a mount namespace of its own, and the marks are on that namespace's mounts. So no other process
 //! causes an event, and none is lost because its process has exited. A container has other mounts, and is not seen.
-//! Such marks do not report directories, links, removals or renames. To learn their new names, the watch keeps the
-//! latest written files open.
+//! Such marks do not report directories, links, removals or renames. To detect renames, the watch keeps the most
+//! recently written files open, and reads their paths again.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
@@ -20,6 +20,7 @@ use nix::sys::stat::{Mode, fstat};
 use procfs_core::net::UnixNetEntries;
 use procfs_core::process::MountInfo;
 
+use super::process::file_limit::allow_more_files;
 use super::process::{self, has_own_root, mounts};
 use super::thread::lock;
 use crate::id::ProcessId;
@@ -27,28 +28,29 @@ use crate::id::ProcessId;
 /// A read that has left events in the queue returns at least this many.
 const FULL_READ: usize = 100;
 const DELETED: &str = " (deleted)";
-/// Each job has a watch, and together they must stay well below the usual limit of 1024 open files.
-const MAX_FOLLOWED: usize = 32;
+/// How many files one watch keeps open to detect renames.
+const MAX_FOLLOWED: usize = 128;
 
 pub(crate) struct WriteWatch {
     group: Fanotify,
     mount_points: Vec<PathBuf>,
-    /// In the order of their latest writes.
+    /// Least recently written first.
     followed: Mutex<VecDeque<FollowedFile>>,
 }
 
 /// A written file that may still be renamed.
 struct FollowedFile {
-    /// Opened in playdead's own mount namespace, so that its path stays whole after the command has ended.
+    /// Opened in playdead's mount namespace. An event's descriptor loses its mount point when the command ends.
     descriptor: OwnedFd,
     device_and_inode: (u64, u64),
 }
 
 impl FollowedFile {
-    fn open(path: &Path) -> nix::Result<Self> {
-        let descriptor = open(path, OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC, Mode::empty())?;
-        let status = fstat(&descriptor)?;
-        Ok(Self { descriptor, device_and_inode: (status.st_dev, status.st_ino) })
+    /// `None` unless `path` still leads to `written`.
+    fn open(path: &Path, written: impl AsFd) -> Option<Self> {
+        let descriptor = open(path, OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC, Mode::empty()).ok()?;
+        let device_and_inode = identify(written)?;
+        if identify(&descriptor)? == device_and_inode { Some(Self { descriptor, device_and_inode }) } else { None }
     }
 
     fn is_removed(&self) -> bool {
@@ -58,6 +60,7 @@ impl FollowedFile {
 
 impl WriteWatch {
     pub(crate) fn new() -> Result<Self> {
+        allow_more_files();
         let unlimited = InitFlags::FAN_UNLIMITED_QUEUE | InitFlags::FAN_UNLIMITED_MARKS;
         let group = Fanotify::init(
             InitFlags::FAN_CLOEXEC | InitFlags::FAN_NONBLOCK | unlimited,
@@ -87,6 +90,7 @@ impl WriteWatch {
     }
 
     /// Adds the files written since the last call, and the current names of the followed ones.
+    /// `should_follow` selects the files to keep open for later renames.
     pub(crate) fn take_written(
         &self,
         written: &mut BTreeSet<PathBuf>,
@@ -94,7 +98,7 @@ impl WriteWatch {
     ) -> Result<()> {
         let followed = &mut *lock(&self.followed);
         for file in std::mem::take(followed) {
-            // A removed file keeps its last name, so this order misses no rename.
+            // Checked first, so that a file is never dropped before its last name has been read.
             let is_removed = file.is_removed();
             written.extend(current_path(&file.descriptor));
             if !is_removed {
@@ -110,11 +114,11 @@ impl WriteWatch {
             for file in events.iter().filter_map(FanotifyEvent::fd) {
                 if let Some(path) = current_path(file)
                     && should_follow(&path)
-                    && let Ok(opened) = FollowedFile::open(&path)
+                    && let Some(opened) = FollowedFile::open(&path, file)
                 {
                     follow(followed, opened);
                 }
-                // Read anew, because a rename may have made the opening fail.
+                // Read the path again, because the file may have been renamed before `open`.
                 written.extend(current_path(file));
             }
             // A command that writes in a loop would never leave the queue empty.
@@ -131,6 +135,10 @@ fn follow(followed: &mut VecDeque<FollowedFile>, file: FollowedFile) {
         followed.pop_front();
     }
     followed.push_back(file);
+}
+
+fn identify(file: impl AsFd) -> Option<(u64, u64)> {
+    fstat(file).ok().map(|status| (status.st_dev, status.st_ino))
 }
 
 fn current_path(file: impl AsFd) -> Option<PathBuf> {

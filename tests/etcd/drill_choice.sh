@@ -27,6 +27,9 @@ choice_beside() { choice_is "$1" "${pair_on_redis[@]}" -- sh -c "$2"$'\nexec ./r
 test_a_fixed_path_means_one_job() {
   mkdir /run/fixed
   choice_beside "1 job, .* $PWD/state; .*PLAYDEAD_WORK" 'date >state'
+  # drill sees the first file only under its temporary name.
+  choice_beside '1 job, .* /run/fixed/renamed;' 'new=$(mktemp /run/fixed/AXXXXX); date >"$new"; sleep 1; mv "$new" /run/fixed/renamed
+    new=$(mktemp /run/fixed/AXXXXX); exec 7>"$new"; mv "$new" /run/fixed/renamed; date >&7; exec 7>&-'
   choice_beside '1 job, .* /run/fixed/removed;' 'date >/run/fixed/removed; rm /run/fixed/removed'
   choice_beside "1 job, .* $PWD/current;" 'ln -sf 42 current'
   choice_beside '1 job, .* /run/fixed/fifo;' 'mkfifo /run/fixed/fifo; exec 8<>/run/fixed/fifo'
@@ -42,20 +45,18 @@ test_a_fixed_path_means_one_job() {
 
 # tier: slow
 test_a_file_that_is_renamed_to_a_fixed_path_means_one_job() {
-  mkdir /run/fixed
   # After the pause, drill has read the first name, and the rename causes no event.
-  choice_beside "1 job, .* $TMPDIR/state;" 'new=$(mktemp); date >"$new"; sleep 1; mv "$new" "$TMPDIR/state"'
+  choice_beside "1 job, .* $TMPDIR/state;" 'new=$(mktemp); date >"$new"; sleep 2; mv "$new" "$TMPDIR/state"'
   choice_beside "1 job, .* $TMPDIR/current/state;" \
-    'new=$(mktemp -d); date >"$new/state"; sleep 1; mv -T "$new" "$TMPDIR/current"'
-  choice_beside "1 job, .* $TMPDIR/moved;" 'date >"$PLAYDEAD_WORK/new"; sleep 1; mv "$PLAYDEAD_WORK/new" "$TMPDIR/moved"'
-  choice_beside '1 job, .* /run/fixed/state;' 'new=$(mktemp /run/fixed/AXXXXX); date >"$new"; sleep 1; mv "$new" /run/fixed/state'
+    'new=$(mktemp -d); date >"$new/state"; sleep 2; mv -T "$new" "$TMPDIR/current"'
+  choice_beside "1 job, .* $TMPDIR/moved;" 'date >"$PLAYDEAD_WORK/new"; sleep 2; mv "$PLAYDEAD_WORK/new" "$TMPDIR/moved"'
   rm -rf "${TMPDIR:?}"/{state,current,moved,tmp.*}
 }
 
 # tier: slow
 test_caches_and_temporary_files_cost_no_job() {
   choice_beside '([2-9]|10) jobs' 'date >"$(mktemp)"; date >"$(mktemp -d)/state"
-    new=$(mktemp); date >"$new"; sleep 1; mv "$new" "$PLAYDEAD_WORK/state"
+    new=$(mktemp); date >"$new"; sleep 2; mv "$new" "$PLAYDEAD_WORK/state"
     env -u PYTHONDONTWRITEBYTECODE -u PYTHONPYCACHEPREFIX python3 -c "import agent"'
   test -d __pycache__
   choice_is '[2-9] jobs' --etcd --leads ./is-leader.sh -- sh -c 'date >"$PLAYDEAD_WORK/state"; exec ./agent.py'

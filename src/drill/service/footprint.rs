@@ -101,8 +101,10 @@ impl Footprint {
 
     fn read_writes(&self) {
         if let Some(watch) = &self.watch {
+            // The work directories are temporary too. Any other file counts as shared under its first name.
+            let may_become_shared = |path: &Path| is_in_temporary_directory(path) && !self.belongs_to_tool(path);
             let mut written = BTreeSet::new();
-            self.or_blind(watch.take_written(&mut written, |path| !self.belongs_to_tool(path)));
+            self.or_blind(watch.take_written(&mut written, may_become_shared));
             self.add_paths(written);
         }
     }

@@ -20,6 +20,7 @@ holds() { jq -e "$1" drill.json >/dev/null || fail "not true: $1: $(cat drill.lo
 
 # On a busy machine, a drill with several jobs may repeat a round. This keeps only the attempt that has the verdict.
 drop_repeated_attempts() {
+  if grep -q 'will run again with 1 job' drill.log; then fail "the jobs share something: $(cat drill.log)"; fi
   jq '.rounds |= map(select(.hint // "" | contains("drill repeats the round") | not))' drill.json >verdicts.json
   mv verdicts.json drill.json
 }

@@ -133,10 +133,14 @@ test_a_daemon_counts_only_for_the_job_that_has_started_it() {
 
 # tier: slow
 test_a_daemon_of_a_container_engine_is_not_the_client() {
-  install_snap
   cp "$(command -v sleep)" /run/bin/catatonit
-  daemon="setsid sh -c 'echo \$\$ >$elsewhere/cgroup.procs; exec catatonit 600'"
-  drill 0 --down 3s --timeout 5s --kinds dead-process --scope command -- sh -c "$(beside_daemon "$daemon")"
+  # The daemon has the client's marker, but starts outside its cgroup. If the client forked it, drill could see it
+  # leave before it has its name.
+  mkfifo markers
+  while read -r marker; do PLAYDEAD_CLIENT=$marker catatonit 600 & done <>markers >/dev/null 2>&1 &
+  drill 0 --down 3s --timeout 5s --kinds dead-process --scope command -- \
+    sh -c 'echo "$PLAYDEAD_CLIENT" >markers; exec client 10.0.0.1 --timeout 0.7'
+  [ "$(pgrep -cx catatonit)" = 2 ]
 }
 
 # tier: slow

@@ -2,7 +2,7 @@
 
 use std::fs::{File, FileType};
 use std::io::{self, Read};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::channel;
@@ -38,8 +38,8 @@ pub fn reopen(found: &File) -> io::Result<File> {
 }
 
 /// Returns a path to an open file that stays valid if the original path changes.
-pub fn path_of(open: &File) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}", open.as_raw_fd()))
+pub fn path_of(open: &impl AsFd) -> PathBuf {
+    PathBuf::from(format!("/proc/self/fd/{}", open.as_fd().as_raw_fd()))
 }
 
 /// Opens a regular file without following symbolic links (`openat2(2)`, Linux 5.6). A user who can write a log could

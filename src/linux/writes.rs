@@ -7,19 +7,20 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use anyhow::{Context, Result, ensure};
 use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, OFlag, open};
+use nix::fcntl::AT_FDCWD;
 use nix::sys::fanotify::{EventFFlags, Fanotify, FanotifyEvent, InitFlags, MarkFlags, MaskFlags};
-use nix::sys::stat::{Mode, fstat};
+use nix::sys::stat::fstat;
 use procfs_core::net::UnixNetEntries;
 use procfs_core::process::MountInfo;
 
+use super::file::{open_path, path_of};
 use super::process::file_limit::allow_more_files;
 use super::process::{self, has_own_root, mounts};
 use super::thread::lock;
@@ -41,14 +42,14 @@ pub(crate) struct WriteWatch {
 /// A written file that may still be renamed.
 struct FollowedFile {
     /// Opened in playdead's mount namespace. An event's descriptor loses its mount point when the command ends.
-    descriptor: OwnedFd,
+    descriptor: File,
     device_and_inode: (u64, u64),
 }
 
 impl FollowedFile {
     /// `None` unless `path` still leads to `written`.
     fn open(path: &Path, written: impl AsFd) -> Option<Self> {
-        let descriptor = open(path, OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC, Mode::empty()).ok()?;
+        let descriptor = open_path(path).ok()?;
         let device_and_inode = identify(written)?;
         if identify(&descriptor)? == device_and_inode { Some(Self { descriptor, device_and_inode }) } else { None }
     }
@@ -142,7 +143,7 @@ fn identify(file: impl AsFd) -> Option<(u64, u64)> {
 }
 
 fn current_path(file: impl AsFd) -> Option<PathBuf> {
-    file_behind(Path::new(&format!("/proc/self/fd/{}", file.as_fd().as_raw_fd())))
+    file_behind(&path_of(&file))
 }
 
 fn holds_files(mount: &MountInfo) -> bool {

@@ -14,19 +14,24 @@ use super::nodes::{self, Node};
 use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::{NAMES, NetNs};
 use crate::linux::remedy;
+use crate::linux::rights::Rights;
 use crate::linux::sysctl;
 
 /// The name of the bridge in the switch's namespace; its ports are named after the nodes behind them.
 pub(super) const BRIDGE: &str = "br0";
 
 /// A new namespace inherits settings from the host, which may have forwarding on or IPv6 off.
-const NODE: [(&str, &str); 4] = [
+const NODE: [(&str, &str); 5] = [
     ("ipv4/ip_forward", "0"),
     ("ipv6/conf/all/disable_ipv6", "0"),
     ("ipv6/conf/default/disable_ipv6", "0"),
     // Makes link-local addresses usable at once too.
     ("ipv6/conf/default/accept_dad", "0"),
+    // A container engine opens the low ports in a network that it creates itself.
+    ("ipv4/ip_unprivileged_port_start", "0"),
 ];
+/// The engines allow this too. The kernel refuses it in a user namespace that lacks some of the groups.
+const PING_FOR_ALL: (&str, &str) = ("ipv4/ping_group_range", "0 2147483647");
 const ROUTER: [(&str, &str); 2] = [("ipv4/ip_forward", "1"), ("ipv6/conf/all/forwarding", "1")];
 /// An unplugged port is an ordinary interface of the switch's namespace. Without IPv6 or an IPv4 address, it never
 /// replies to its node.
@@ -128,7 +133,11 @@ fn make_node(layout: &Layout, role: Role) -> Result<()> {
                 }
             }
         }
-        Role::Agent | Role::Etcd(_) | Role::Server | Role::Copy(_) => {}
+        Role::Agent | Role::Etcd(_) | Role::Server | Role::Copy(_) => {
+            if Rights::read()?.first_user_namespace {
+                sysctl::set(&ns, &[PING_FOR_ALL])?;
+            }
+        }
     }
     RouteSocket::open(&ns)?.set_up("lo")
 }

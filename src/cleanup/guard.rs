@@ -18,6 +18,7 @@ use super::verb::Verb;
 use crate::cluster::{KubePod, Via};
 use crate::id::ProcessId;
 use crate::linux::container::Control;
+use crate::linux::container::launch::LaunchEngine;
 use crate::linux::process::privilege::{in_own_session, with_callers_file_limit};
 use crate::linux::thread::lock;
 
@@ -49,6 +50,8 @@ pub(crate) enum CleanupAction {
     Run(String, Script),
     /// Deletes a directory.
     Remove(PathBuf),
+    /// Deletes a directory in which the users of a rootless engine's containers may own files.
+    RemoveAsEngine { engine: LaunchEngine, directory: PathBuf },
     /// Removes a lab with its logs.
     RemoveLab(String),
     /// Ends the service of a drill, and removes its containers.
@@ -85,7 +88,12 @@ impl CleanupAction {
             Self::Lab(node, _) | Self::Container { node, .. } | Self::Pod { node, .. } | Self::Run(node, _) => {
                 node.rsplit('/').next()
             }
-            Self::Remove(_) | Self::RemoveLab(_) | Self::RemoveService(_) | Self::End(_) | Self::EndSteps(_) => None,
+            Self::Remove(_)
+            | Self::RemoveAsEngine { .. }
+            | Self::RemoveLab(_)
+            | Self::RemoveService(_)
+            | Self::End(_)
+            | Self::EndSteps(_) => None,
         }
     }
 

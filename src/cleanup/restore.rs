@@ -29,6 +29,7 @@ impl CleanupAction {
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
                 removed => removed.map(|()| None).with_context(|| format!("cannot remove {}", directory.display())),
             },
+            Self::RemoveAsEngine { engine, directory } => engine.remove_directory(directory).map(|()| None),
             Self::RemoveLab(name) => lab::down(name, true).map(|_| None),
             Self::RemoveService(service) => service.remove().map(|()| None),
             Self::End(group) => {

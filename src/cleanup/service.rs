@@ -50,8 +50,9 @@ impl ServiceId {
     /// Like [`kill`](Self::kill), but a container that was started without `--rm` stays, with its files.
     pub(crate) fn kill_processes(&self) -> Result<()> {
         let cgroups = self.cgroups();
+        let removed = self.remove_from_roots_podman(&cgroups);
         cgroups.signal(ServiceCgroups::workload, Signal::SIGKILL)?;
-        cgroups.kill_all()
+        cgroups.kill_all().and(removed)
     }
 
     /// Stops the service, and removes what was created for its containers.
@@ -63,6 +64,7 @@ impl ServiceId {
 
     fn end_processes(&self) -> Result<()> {
         let cgroups = self.cgroups();
+        let removed = self.remove_from_roots_podman(&cgroups);
         if self.containers.is_some() {
             cgroups.signal(ServiceCgroups::workload, Signal::SIGTERM)?;
         } else {
@@ -70,7 +72,17 @@ impl ServiceId {
             cgroups.signal(ServiceCgroups::processes, Signal::SIGTERM)?;
         }
         poll_until(Instant::now() + TERM_GRACE_PERIOD, || cgroups.is_empty());
-        cgroups.kill_all()
+        cgroups.kill_all().and(removed)
+    }
+
+    /// Only a running `sudo podman run` shows that root's Podman has a container of the service.
+    fn remove_from_roots_podman(&self, cgroups: &ServiceCgroups) -> Result<()> {
+        if let Some(group) = &self.containers
+            && cgroups.processes()?.into_iter().any(|pid| group.is_run_by_roots_podman(pid))
+        {
+            group.remove_from_roots_podman()?;
+        }
+        Ok(())
     }
 }
 

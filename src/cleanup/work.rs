@@ -13,6 +13,7 @@ use crate::linux::process;
 use crate::linux::process::privilege::Privilege;
 
 const PREFIX: &str = "playdead-run-";
+const SHIMS_SUFFIX: &str = "-shims";
 const OPEN_SUBDIRECTORY: &str = "work";
 
 pub(crate) struct WorkDirectory {
@@ -29,6 +30,17 @@ impl WorkDirectory {
     pub(crate) fn choose() -> Self {
         let name = format!("{PREFIX}{}-{:08x}", std::process::id(), fastrand::u32(..));
         Self { path: std::env::temp_dir().join(name), is_for_containers: false, subdirectories: Vec::new() }
+    }
+
+    /// The path of a directory for the programs that drill puts at the front of a command's PATH.
+    pub(crate) fn choose_for_shims() -> Result<PathBuf> {
+        Ok(std::path::absolute(format!("{}{SHIMS_SUFFIX}", Self::choose().value()))?)
+    }
+
+    /// Also true for that of another run.
+    pub(crate) fn is_for_shims(path: &Path) -> bool {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        name.starts_with(PREFIX) && name.ends_with(SHIMS_SUFFIX)
     }
 
     /// The directory that `runner` has given to a running command. A command can change its environment, so the

@@ -21,13 +21,21 @@ use self::args::parse::{has_empty_command, parse, separator_advice, wrong_usage}
 use self::args::{Cli, LabArgs, LabVerb, Verb};
 use self::commands::{doctor, drill, enter, explain, generate, heal, inject, lab, probe, quorum, renew, run, status};
 use self::selection::Selection;
+use crate::drill::run_as_engine;
 use crate::error::{Usage, exit_code, has_root_remedy, needs_sudo};
 use crate::linux::process::signals::{CTRL_C_CODE, repeat_ctrl_c};
 use crate::ops::NodeFailures;
 use crate::{session_server, strict};
 
+/// Docker and Podman exit with this code if they cannot start a container.
+const ENGINE_ERROR_CODE: u8 = 125;
+
 /// Parses the command line, runs the subcommand and returns its exit code.
 pub fn run() -> ExitCode {
+    if let Some(error) = run_as_engine() {
+        out::error(&format!("{error:#}"));
+        return ExitCode::from(ENGINE_ERROR_CODE);
+    }
     if has_empty_command(std::env::args_os()) {
         out::error("COMMAND is missing after `--`; check for an empty shell variable, or remove `--`");
         return ExitCode::from(2);

@@ -17,6 +17,8 @@ mod stage;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use anyhow::Result;
 
 use self::etcd::title;
@@ -28,7 +30,9 @@ pub(crate) use self::peer::{PeerDrill, PeerOptions, ServerDrill};
 use self::peer::{PeerReport, Round};
 use self::report::Report;
 pub(crate) use self::report::Reporter;
-pub(crate) use self::service::{ContainerCommand, EngineName, Launch, Placement, ServerOptions, Setup};
+pub(crate) use self::service::{
+    Containers, EngineCall, EngineCalls, EngineChoice, Launch, Placement, ServerOptions, Setup, run_as_engine,
+};
 use self::stage::Stage;
 use crate::cleanup::cancel::CancelToken;
 use crate::record::Record;
@@ -53,6 +57,16 @@ impl Drill {
             Self::Etcd(drill) => &drill.options,
             Self::Leaders(drill) => &drill.options,
         }
+    }
+
+    /// The calls of container engines that its service makes.
+    pub(crate) fn engine_calls(&self) -> Arc<EngineCalls> {
+        Arc::clone(match self {
+            Self::Peer(drill) => &drill.setup.engine_calls,
+            Self::Server(drill) => &drill.launch.engine_calls,
+            Self::Etcd(drill) => &drill.launch.engine_calls,
+            Self::Leaders(drill) => &drill.launch.engine_calls,
+        })
     }
 
     /// The rounds of `--etcd` with one copy.

@@ -1,6 +1,8 @@
 //! System calls: namespaces, netlink, sockets and processes. This layer does not depend on the fault kinds.
 
 pub mod container;
+#[cfg(feature = "cli")]
+pub(crate) mod copy_tree;
 pub mod file;
 pub(crate) mod namespaces;
 pub mod net;

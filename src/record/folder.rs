@@ -3,7 +3,7 @@
 //! Other users may have write access to the location (`/tmp`, a workspace), and the recording process may be root. So
 //! every file is newly created below one open directory, without following symbolic links (`openat2(2)`, Linux 5.6).
 
-use std::fs::{File, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -17,6 +17,7 @@ use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat, openat2, renamea
 use nix::sys::stat::{Mode, mkdirat};
 use nix::unistd::{Uid, UnlinkatFlags, User, setfsgid, setfsuid, unlinkat};
 
+use crate::linux::file::path_of;
 use crate::linux::thread::start_in;
 
 /// An open directory, with its display path and its owner.
@@ -68,6 +69,22 @@ impl Folder {
             }
             Ok(written?)
         })
+    }
+
+    /// Removes all entries.
+    pub(super) fn clear(&self) -> Result<()> {
+        let remove_entries = || {
+            for entry in fs::read_dir(path_of(&self.open))? {
+                let entry = entry?;
+                if entry.file_type()?.is_dir() {
+                    fs::remove_dir_all(entry.path())?;
+                } else {
+                    fs::remove_file(entry.path())?;
+                }
+            }
+            Ok(())
+        };
+        as_owner(self.owner.as_ref(), remove_entries).with_context(|| format!("cannot empty {}", self.path.display()))
     }
 
     /// Runs `act` in the parent directory of a file, and creates that directory if needed.

@@ -90,6 +90,11 @@ impl Record {
         })
     }
 
+    /// Empties the directory for another record. Call this after [`finish`](Self::finish).
+    pub(crate) fn discard(&self) -> Result<()> {
+        self.shared.folder.as_ref().map_or(Ok(()), Folder::clear)
+    }
+
     /// Makes this the record of a drill, whose views show the same report as the terminal.
     pub(crate) fn set_drill_reporter(&self, reporter: DrillReporter) {
         self.shared.drill_reporter.get_or_init(|| reporter);

@@ -207,3 +207,11 @@ test_a_frozen_copy_does_not_outlive_the_drill() {
     eventually has_left_nothing
   done
 }
+
+# tier: slow
+test_a_freeze_that_misses_is_untested() {
+  install_snap
+  drill 3 "${pair[@]}" --privileged --kinds leader-frozen -- ./snap ./agent.py --ttl 5
+  holds '.rounds[0] | .result == "untested" and (.reasons[0] | test("freeze has missed"))'
+  has_left_nothing
+}

@@ -26,7 +26,7 @@ test_bad_options_are_refused() {
   is_refused 'COMMAND' --server true --request true
   is_refused 'is empty' --server ' ' -- true
   is_refused 'neither a target nor nodes' --server true --netns n1 -- true
-  is_refused 'begin --server with `docker run`' --server 'cd db && docker run db' -- true
+  is_refused 'begin --server with `docker run`' --server 'docker run db; sleep 1' -- true
   is_refused 'drill gives the server its network' --server 'docker run --network backend db' -- true
   is_refused 'needs --etcd' --server true --leads true --ttl 1s --kinds leader-no-quorum -- true
   is_refused 'not a round of --server with --leads' --server true --leads true --ttl 1s --accept dead-host -- true
@@ -211,4 +211,16 @@ test_a_frozen_server_does_not_outlive_the_drill() {
     not wait $!
     eventually has_left_nothing
   done
+}
+
+# tier: slow
+test_a_server_in_another_cgroup_is_killed_but_not_frozen() {
+  install_snap
+  drill 3 --server "./snap $redis --logfile $PWD/server.log" --privileged "${brief[@]}" \
+    --kinds hung-process,dead-process -- ./redis_clients.py sound
+  results_are 'hung-process:untested dead-process:passed'
+  holds '.rounds[1].reasons[0] | test("freeze has missed redis-server")'
+  # The second round has a new server, and kills it once.
+  awk '/Ready to accept/ { starts++ } starts == 2 && /SIGTERM/ { exit 1 } END { if (starts != 3) exit 1 }' server.log
+  has_left_nothing
 }

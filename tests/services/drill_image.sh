@@ -26,6 +26,20 @@ test_a_start_defect_fails_under_rootless_podman() {
   is_clean as_user podman
 }
 
+test_an_image_may_use_low_ports_and_ping() {
+  import_agent docker
+  import_agent as_user podman
+  code='import socket, sys
+socket.create_server(("", 80))
+socket.socket(socket.AF_INET, socket.SOCK_DGRAM, socket.IPPROTO_ICMP)
+sys.exit("both are allowed")'
+  for engine in docker podman; do
+    ends 1 playdead drill "${brief[@]}" -- $engine run --entrypoint python3 localhost/agent -c "$code"
+    says 'exited with code 1: both are allowed'
+  done
+  [ "$(sysctl -n net.ipv4.ip_unprivileged_port_start)" = 1024 ]
+}
+
 # drill_pair ENGINE [OPTION...]: the standby can take over only if the freeze and the kill reach the container.
 drill_pair() {
   drill 0 --etcd --leads ./is-leader.sh --kinds leader-frozen "${@:2}" -- "$1" run localhost/agent --ttl 5
@@ -34,7 +48,18 @@ drill_pair() {
 
 test_two_containers_elect_a_leader() {
   import_agent docker
-  drill_pair docker --etcd-tls --etcd-host-names
+  cat >setup.sh <<'END'
+docker run $PLAYDEAD_CONTAINER_OPTIONS --entrypoint python3 localhost/agent -c 'import os
+os.chdir(os.environ["PLAYDEAD_WORK"])
+os.umask(0o077)
+os.mkdir("private")
+open("private/key", "w").write("secret")
+open("file", "w")
+os.symlink("/etc/shadow", "link")'
+END
+  ready='cd "$PLAYDEAD_WORK" && [ "$(sudo stat -c %u:%a private private/key file | xargs)" = "999:700 999:600 999:600" ] &&
+    [ "$(sudo cat private/key)" = secret ] && [ -L link ]'
+  drill_pair docker --etcd-tls --etcd-host-names --setup 'sh setup.sh' --ready "$ready"
   is_clean docker
 }
 
@@ -53,7 +78,7 @@ test_two_containers_of_podman_elect_a_leader() {
 test_rootless_podman_is_stopped_even_without_drills_options() {
   import_agent as_user podman
   drill 3 "${brief[@]}" --kinds dead-process,start-member-down -- \
-    sh -c 'podman run --rm --name app --network host -e ETCD_ENDPOINTS localhost/agent --defect waits-for-first-member'
+    sh -c '/usr/bin/podman run --rm --name app --network host -e ETCD_ENDPOINTS localhost/agent --defect waits-for-first-member'
   results_are 'dead-process:passed start-member-down:failed'
   is_clean as_user podman
 }
@@ -122,26 +147,10 @@ test_a_failed_stop_is_untested_even_if_the_round_is_accepted() {
 test_a_container_that_cannot_start_is_explained() {
   ends 1 playdead drill "${brief[@]}" -- docker run localhost/absent
   says 'No such image' 'drill pulls nothing'
-  echo 'docker run $PLAYDEAD_CONTAINER_OPTIONS localhost/absent' >inner.sh
-  ends 1 playdead drill "${brief[@]}" -- sh -c 'sh inner.sh'
-  says 'add --engine docker'
-  ends 1 playdead drill "${brief[@]}" --engine docker -- sh -c 'sh inner.sh'
-  says 'drill pulls nothing'
-  ends 1 playdead drill "${brief[@]}" -- sh -c 'docker run $PLAYDEAD_CONTAINER_OPTIONS --restart always localhost/etcd'
-  says "an option in the script conflicts"
   chown root /run/docker.sock
   ends 4 playdead drill "${brief[@]}" -- docker run localhost/absent
   says 'permission denied' --privileged
   is_clean docker
-}
-
-# tier: extra
-test_a_container_without_drills_options_is_explained_and_gets_sigterm() {
-  import_agent docker
-  printf '%s\n' 'docker run --rm --init localhost/etcd sleep infinity &' wait >start.sh
-  ends 1 playdead drill "${brief[@]}" --timeout 5s -- sh start.sh
-  says 'was started outside the drill'
-  eventually is_clean docker
 }
 
 test_a_health_check_does_not_run_and_exec_may_not_use_etcd() {
@@ -185,6 +194,21 @@ test_an_image_runs_beside_the_users_cluster() {
     docker run localhost/agent --defect waits-for-first-member
   results_are 'dead-process:passed start-member-down:failed'
   is_clean docker
+}
+
+# tier: extra
+test_the_files_of_a_rootless_container_are_removed_without_root() {
+  import_agent as_user podman
+  start_cluster
+  cat >setup.sh <<'END'
+podman run $PLAYDEAD_CONTAINER_OPTIONS --entrypoint python3 localhost/agent -c 'import os
+os.makedirs(os.environ["PLAYDEAD_WORK"] + "/data/inner")'
+echo "$PLAYDEAD_WORK" >work
+END
+  drill 0 --etcd=etcd://10.0.0.1:2379 "${brief[@]:1}" --kinds dead-process --setup 'sh -e setup.sh' -- \
+    podman run localhost/agent
+  [ ! -e "$(dirname "$(cat work)")" ]
+  is_clean as_user podman
 }
 
 # tier: extra

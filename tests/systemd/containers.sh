@@ -119,6 +119,17 @@ rootless_podman_runs_an_image_in_a_slice_of_its_user() {
   prints_nothing as_user podman ps --all --quiet
 }
 
+rootless_podman_with_cgroupfs_runs_an_image_beside_systemd() {
+  systemctl start "user@$uid"
+  printf '%s\n' '[engine]' 'cgroup_manager = "cgroupfs"' |
+    as_user sh -c 'mkdir -p .config/containers && cat >.config/containers/containers.conf'
+  [ "$(as_user podman info --format '{{.Host.CgroupManager}}')" = cgroupfs ]
+  as_user podman import --quiet image.tar localhost/service >/dev/null
+  drill_image podman
+  drill_server podman
+  prints_nothing as_user podman ps --all --quiet
+}
+
 [ "${DISPOSABLE:-}" = yes ] || { echo "this script changes the machine; run scripts/test-vm"; exit 2; }
 [ "$(cat /proc/1/comm)" = systemd ]
 set_up
@@ -126,6 +137,7 @@ tests=(
   docker_runs_an_image_in_a_slice
   roots_podman_runs_an_image_in_a_slice
   rootless_podman_runs_an_image_in_a_slice_of_its_user
+  rootless_podman_with_cgroupfs_runs_an_image_beside_systemd
 )
 [ $# = 0 ] || tests=("$@")
 for test in "${tests[@]}"; do

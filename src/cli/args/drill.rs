@@ -15,7 +15,7 @@ use super::drill_server::{DrillServerArgs, SERVER};
 use super::list::{List, ListParser, Trimmed, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use super::strict;
-use crate::drill::{Coordinator, DrillKind, EngineName, Judge, LabConditions, PairPlan, Pattern, Plan, Request};
+use crate::drill::{Coordinator, DrillKind, EngineChoice, Judge, LabConditions, PairPlan, Pattern, Plan, Request};
 use crate::error::Usage;
 use crate::fault::time::duration;
 use crate::fault::{
@@ -248,7 +248,7 @@ pub(crate) struct DrillArgs {
     ///
     /// This option applies to the service, not to --server.
     #[arg(long, value_enum, ignore_case = true, requires = "command", help_heading = SERVER, hide_short_help = true)]
-    pub(crate) engine: Option<EngineName>,
+    pub(crate) engine: Option<EngineChoice>,
     #[command(flatten)]
     pub(crate) lab: DrillLabArgs,
     #[command(flatten)]

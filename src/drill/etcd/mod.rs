@@ -50,7 +50,7 @@ pub(crate) struct EtcdDrill {
     pub(crate) options: Options,
     pub(crate) etcd: EtcdOptions,
     cluster: ClusterSummary,
-    launch: Launch,
+    pub(super) launch: Launch,
     /// `None` on the user's cluster.
     labs: Option<PrivateLabs>,
     /// The first job takes it. `None` without any round.

@@ -4,13 +4,13 @@
 
 use std::sync::Mutex;
 
-use anyhow::Result;
+use anyhow::{Error, Result};
 
 use super::plan::{PeerOptions, Round};
 use super::round::Shared;
 use super::{run_pass, with_faults};
 use crate::drill::options::{DrillKind, Options};
-use crate::drill::service::{Launch, Log, Server, ServerDown, ServerOptions, Setup};
+use crate::drill::service::{Launch, Log, MissedFreeze, Server, ServerDown, ServerOptions, Setup};
 use crate::drill::stage::{Job, Jobs, RoundContext, Stage, Step, StepEnd};
 use crate::linux::thread::lock;
 use crate::record::outcome::server_down;
@@ -109,7 +109,7 @@ fn run_on_server(round: &Round, context: &RoundContext, shared: &Shared, server:
     // A dead server explains whatever else has gone wrong.
     match server.poll().and(result) {
         Ok(report) => Ok(advise_on_lost_data(round, report)),
-        Err(error) if round.kind.is_some() => Ok(untested(round, &error.downcast()?)),
+        Err(error) if round.kind.is_some() => untested(round, error),
         Err(error) => Err(error),
     }
 }
@@ -135,13 +135,12 @@ fn set_up(context: &RoundContext, server: &Server) -> Result<()> {
     client.set_up(command, options.limits.timeout, context.cancel)
 }
 
-fn untested(round: &Round, down: &ServerDown) -> RoundReport {
-    let conclusion = server_down(&down.0);
-    RoundReport {
-        kind: round.name(),
-        result: RoundResult::Untested,
-        reasons: conclusion.reasons,
-        hint: conclusion.hint,
-        ..RoundReport::default()
+/// Returns any error that is not about the server.
+fn untested(round: &Round, error: Error) -> Result<RoundReport> {
+    let report = RoundReport { kind: round.name(), result: RoundResult::Untested, ..RoundReport::default() };
+    if error.is::<MissedFreeze>() {
+        return Ok(RoundReport { reasons: vec![error.to_string()], ..report });
     }
+    let conclusion = server_down(&error.downcast::<ServerDown>()?.0);
+    Ok(RoundReport { reasons: conclusion.reasons, hint: conclusion.hint, ..report })
 }

@@ -273,8 +273,9 @@ impl Client {
         self.launcher.observer.is_peer_absent()
     }
 
-    pub(crate) fn had_container_outside(&self) -> bool {
-        self.service.as_ref().is_some_and(|service| service.had_container_outside)
+    /// Describes a container that it has started outside the drill, once it has been stopped.
+    pub(crate) fn escape(&self) -> Option<String> {
+        Some(self.service.as_ref()?.escape.as_ref()?.for_service())
     }
 
     pub(crate) fn has_exited_for_good(&self) -> bool {

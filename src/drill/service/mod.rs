@@ -3,6 +3,7 @@
 mod checks;
 mod client;
 mod container;
+mod departed;
 mod exec;
 mod footprint;
 mod http;
@@ -22,12 +23,13 @@ mod watched;
 
 pub(super) use self::checks::Check;
 pub(super) use self::client::Client;
-pub(crate) use self::container::{ContainerCommand, EngineName, Placement};
-pub(super) use self::container::{OPTIONS_VARIABLE, OPTIONS_WITHOUT_ENGINE};
+pub(super) use self::container::{ContainerOptions, Escape, OPTIONS_VARIABLE};
+pub(crate) use self::container::{Containers, EngineCall, EngineCalls, EngineChoice, Placement, run_as_engine};
+pub(super) use self::departed::{MissedFreeze, freeze, kill_departed};
 pub(super) use self::footprint::Footprint;
 pub(super) use self::log::Log;
 pub(super) use self::messages::Messages;
-pub(super) use self::process::{CheckRun, Launcher, Party};
+pub(super) use self::process::{CheckRun, Launcher};
 pub(super) use self::repeat::RepeatedCommand;
 pub(super) use self::requests::Overlap;
 pub(super) use self::resources::ResourceUse;

@@ -1,6 +1,5 @@
 //! Starts the client, a request command or a check, and reads its lines.
 
-use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::fchown;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::container::OPTIONS_VARIABLE;
+use super::container::{ContainerOptions, EngineCalls, PlaceholderWatch};
 use super::footprint::{Footprint, WatchedCommand};
 use super::log::{Log, Printed, message};
 use super::output;
@@ -53,8 +52,8 @@ pub(crate) struct Launcher {
     /// Whether a new check runs in the observer's cgroup, as the client does.
     pub(crate) observes_checks: bool,
     pub(crate) tls_variables: Arc<Mutex<TlsVariables>>,
-    /// The value of [`OPTIONS_VARIABLE`] for each party.
-    pub(crate) container_options: BTreeMap<Party, String>,
+    pub(crate) container_options: ContainerOptions,
+    pub(crate) engine_calls: Arc<EngineCalls>,
     pub(crate) footprint: Arc<Footprint>,
     /// The last reading of the observed processes, with its time. `None` in a drill of a peer.
     pub(crate) usage: Option<(Instant, Usage)>,
@@ -101,7 +100,8 @@ impl Launcher {
             healthy_endpoints: setup.etcd.as_ref().map(|etcd| etcd.endpoints_without(&[])),
             observes_checks: false,
             tls_variables: Arc::default(),
-            container_options: BTreeMap::new(),
+            container_options: ContainerOptions::default(),
+            engine_calls: Arc::clone(&setup.engine_calls),
             footprint: Arc::clone(&setup.footprint),
             usage: (setup.etcd.is_some() || setup.lab.is_some()).then(|| (Instant::now(), Usage::default())),
         }
@@ -142,6 +142,7 @@ impl Launcher {
             ensure!(cancel.sleep(SETUP_POLL_INTERVAL), "interrupted");
         };
         let printed = process.end()?;
+        self.engine_calls.check()?;
         if self.take_conflict(command) {
             return self.set_up(command, timeout, log, cancel);
         }
@@ -165,9 +166,6 @@ impl Launcher {
     ) -> Result<Process> {
         let mut script = Script { command: command.to_owned(), ..self.template.clone() };
         script.env.extend(lock(&self.tls_variables).of(command));
-        if let Some(options) = self.container_options.get(&party) {
-            script.env.insert(OPTIONS_VARIABLE.into(), options.clone());
-        }
         let is_observed = party == Party::Client || self.observes_checks;
         if is_observed {
             script.env.insert(CLIENT_MARKER.into(), self.marker.clone());
@@ -177,6 +175,7 @@ impl Launcher {
         {
             script.env.insert(ETCDCTL_ENDPOINTS.into(), endpoints.clone());
         }
+        self.container_options.add_to(&mut script.env, party);
 
         // Most programs buffer their stdout unless it is a terminal.
         let (stdout, terminal) = pty::open().map_err(|error| {
@@ -217,7 +216,12 @@ impl Launcher {
         let patterns = self.patterns.clone();
         let tls_variables = Arc::clone(&self.tls_variables);
         let command = command.to_owned();
+        let engine_calls = Arc::clone(&self.engine_calls);
+        let mut placeholder = PlaceholderWatch::default();
         let on_line = move |stream, line: &str, is_complete| {
+            if let Some(engine) = placeholder.read_line(line) {
+                engine_calls.add(engine);
+            }
             if is_pointer_to_help(line) {
                 return;
             }
@@ -234,6 +238,10 @@ impl Process {
     /// Just before the shell received its command.
     pub(super) fn started(&self) -> Instant {
         self.job.started
+    }
+
+    pub(super) fn shell(&self) -> ProcessId {
+        self.job.session()
     }
 
     /// Its exit code, if it has exited.

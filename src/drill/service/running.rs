@@ -8,8 +8,9 @@ use std::time::Instant;
 
 use anyhow::Result;
 use derive_more::Display;
+use nix::unistd::geteuid;
 
-use super::container::{OPTIONS_WITHOUT_ENGINE, sharing_options};
+use super::container::{ContainerOptions, EngineCalls, Escape};
 use super::log::{Log, Printed};
 use super::process::{Launcher, Party, Process};
 use super::setup::Setup;
@@ -19,7 +20,6 @@ use crate::cleanup::service::ServiceId;
 use crate::drill::options::scope_of_current_thread;
 use crate::inject::Program;
 use crate::linux::container::launch::{ContainerGroup, Network};
-use crate::linux::process::Stat;
 use crate::linux::process::cgroup::scope::container_parent_name;
 use crate::linux::thread::lock;
 
@@ -31,11 +31,11 @@ pub(crate) struct RunningService {
     command_after_kill: Option<String>,
     /// `None` in a drill of a peer, where the requests share the client's cgroup. The client is then its process group.
     id: Option<ServiceId>,
-    /// The value of `$PLAYDEAD_CONTAINER_OPTIONS` for each party.
-    pub(crate) container_options: BTreeMap<Party, String>,
+    pub(crate) container_options: ContainerOptions,
+    engine_calls: Arc<EngineCalls>,
     run: Option<Process>,
-    /// Whether a stop has found a `docker` command, although drill has supplied no options for a container.
-    pub(crate) had_container_outside: bool,
+    /// The first one that a stop has found.
+    pub(crate) escape: Option<Escape>,
     guard: Guard,
 }
 
@@ -57,9 +57,10 @@ impl RunningService {
             command,
             command_after_kill: None,
             id: None,
-            container_options: BTreeMap::new(),
+            container_options: ContainerOptions::default(),
+            engine_calls: Arc::default(),
             run: None,
-            had_container_outside: false,
+            escape: None,
             guard: guard.clone(),
         }
     }
@@ -73,11 +74,15 @@ impl RunningService {
         mut variables: BTreeMap<String, String>,
     ) -> Result<ServiceId> {
         let cgroup = Program::cgroup_name(&scope_of_current_thread())?;
+        self.engine_calls = Arc::clone(&setup.engine_calls);
         let Some(container) = &setup.container else {
-            self.container_options =
-                [Party::Client, Party::Check].map(|party| (party, OPTIONS_WITHOUT_ENGINE.into())).into();
+            self.container_options = ContainerOptions::without_engine(setup, &self.guard)?;
             return self.register(ServiceId { cgroup, containers: None });
         };
+        if container.engine.is_podman && !geteuid().is_root() {
+            let directory = setup.work.value().into();
+            self.guard.add(CleanupAction::RemoveAsEngine { engine: container.engine.clone(), directory })?;
+        }
         let group = ContainerGroup { engine: container.engine.clone(), name: container_parent_name(&cgroup) };
         let id = self.register(ServiceId { cgroup, containers: Some(group.clone()) })?;
         let options = group.create(network)?;
@@ -85,13 +90,11 @@ impl RunningService {
         if let Some(etcd) = &setup.etcd {
             variables.extend(TlsVariables::new(etcd.tls_variables()).of(&self.command));
         }
-        let for_checks = [options.common, sharing_options(&variables)].concat();
-        let for_service = [for_checks.clone(), options.service].concat();
-        if let Some(commands) = container.commands_with(&for_service, &group.name)? {
+        self.container_options = ContainerOptions::new(setup, &self.guard, &group.name, options, variables)?;
+        if let Some(commands) = container.commands_with(&self.container_options.for_service, &group.name)? {
             self.command = format!("exec {}", commands.first);
             self.command_after_kill = commands.after_kill;
         }
-        self.container_options = [(Party::Client, for_service.join(" ")), (Party::Check, for_checks.join(" "))].into();
         Ok(id)
     }
 
@@ -118,9 +121,11 @@ impl RunningService {
         self.run.as_ref()
     }
 
-    /// The exit code of the command, if it has exited.
+    /// The exit code of the command, if it has exited. Fails if a call of an engine has not started its container.
     pub(crate) fn exit(&mut self) -> Result<Option<u8>> {
-        self.run.as_mut().map_or(Ok(None), Process::exit)
+        let exit = self.run.as_mut().map_or(Ok(None), Process::exit)?;
+        self.engine_calls.check()?;
+        Ok(exit)
     }
 
     /// After the command has exited, ends its process group. If a container is still running, stops the whole service.
@@ -131,12 +136,17 @@ impl RunningService {
         {
             id.stop().map_err(NotStopped)?;
         }
-        run.end()
+        let printed = run.end()?;
+        self.engine_calls.check()?;
+        Ok(printed)
     }
 
     /// Fails with [`NotStopped`] unless all of its processes and containers are gone. Returns the output of the run, if
     /// there was one.
     pub(crate) fn stop(&mut self) -> Result<Option<Printed>> {
+        if let (Some(id), Some(run), None) = (&self.id, &self.run, &self.escape) {
+            self.escape = Escape::find(id, run.shell());
+        }
         self.end(ServiceId::stop)
     }
 
@@ -148,18 +158,10 @@ impl RunningService {
     }
 
     fn end(&mut self, end_processes: fn(&ServiceId) -> Result<()>) -> Result<Option<Printed>> {
-        let has_containers = self.id.as_ref().is_some_and(|id| id.containers.is_some());
-        self.had_container_outside |= !has_containers && self.is_running_program("docker");
-
         let stopped = self.id.as_ref().map_or(Ok(()), end_processes);
         let printed = self.run.take().map(Process::end).transpose();
         stopped.map_err(NotStopped)?;
         printed
-    }
-
-    fn is_running_program(&self, name: &str) -> bool {
-        let pids = self.id.as_ref().and_then(|id| id.cgroups().processes().ok()).unwrap_or_default();
-        pids.into_iter().filter_map(Stat::of).any(|stat| stat.name == name)
     }
 }
 

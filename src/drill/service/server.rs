@@ -13,6 +13,7 @@ use anyhow::{Error, Result, anyhow, ensure};
 use derive_more::Display;
 
 use super::container::SHARED_VARIABLE;
+use super::departed::{freeze, kill_departed};
 use super::log::Log;
 use super::process::Launcher;
 use super::repeat::RepeatedCommand;
@@ -168,6 +169,11 @@ impl Server {
         lock(&self.log)
     }
 
+    /// Describes a container that it has started outside the drill, after its first start has failed.
+    pub(crate) fn escape(&self) -> Option<String> {
+        Some(self.service.escape.as_ref()?.for_server())
+    }
+
     pub(crate) fn setup(&self) -> &Setup {
         &self.files.setup
     }
@@ -200,6 +206,7 @@ impl Server {
     /// Fails if it was already dead.
     pub(crate) fn kill(&mut self) -> Result<()> {
         self.poll()?;
+        kill_departed(&self.id, &mut self.launcher)?;
         self.service.kill()?;
         let is_closed = || self.read_listeners().is_ok_and(|listeners| listeners.is_empty());
         poll_until(Instant::now() + CLOSE_TIMEOUT, is_closed);
@@ -215,9 +222,9 @@ impl Server {
         Ok(())
     }
 
-    pub(crate) fn set_frozen(&self, is_frozen: bool) -> Result<()> {
+    pub(crate) fn set_frozen(&mut self, is_frozen: bool) -> Result<()> {
         self.log().write("playdead", if is_frozen { "frozen" } else { "resumed" });
-        self.id.cgroups().set_frozen(is_frozen)
+        if is_frozen { freeze(&self.id, &mut self.launcher) } else { self.id.cgroups().set_frozen(false) }
     }
 
     /// Until the result is dropped, the ports of the killed server accept each connection and close it.
@@ -305,10 +312,12 @@ impl Server {
     }
 
     fn start_error(&mut self, problem: &str) -> Error {
-        let output = self.end_with_output();
         if self.earlier_ports.is_empty() {
-            return anyhow!("the server {problem}{output}");
+            // Unlike a kill, this also reaches a container outside the drill. Its error must not replace the cause.
+            let _ = self.service.stop();
+            return anyhow!("the server {problem}{}", self.end_with_output());
         }
+        let output = self.end_with_output();
         ServerDown(format!("after its restart, the server {problem}{output}")).into()
     }
 

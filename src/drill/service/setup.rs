@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 
-use super::container::{ContainerService, SHARED_VARIABLE};
+use super::container::{ContainerService, EngineCalls, SHARED_VARIABLE};
 use super::footprint::Footprint;
 use crate::cleanup::guard::Script;
 use crate::cleanup::work::WorkDirectory;
@@ -26,6 +26,7 @@ pub(super) const JOB_VARIABLE: &str = "PLAYDEAD_JOB";
 pub(crate) struct Launch {
     pub(crate) privilege: Privilege,
     pub(crate) container: Option<ContainerService>,
+    pub(crate) engine_calls: Arc<EngineCalls>,
 }
 
 /// One job of a drill has one setup, and so has each round of `--leads`.
@@ -39,6 +40,7 @@ pub(crate) struct Setup {
     pub(crate) lab: Option<Arc<PrivateLab>>,
     pub(crate) privilege: Privilege,
     pub(crate) container: Option<ContainerService>,
+    pub(crate) engine_calls: Arc<EngineCalls>,
     pub(crate) work: WorkDirectory,
     /// A script without a command, for the client, its requests and its checks.
     pub(crate) template: Script,
@@ -47,7 +49,7 @@ pub(crate) struct Setup {
 
 impl Setup {
     pub(crate) fn new(mut options: Options, executor: Executor, launch: Launch) -> Result<Self> {
-        let Launch { privilege, container } = launch;
+        let Launch { privilege, container, engine_calls } = launch;
         if options.selectors.is_empty() {
             options.selectors.push(TargetSelector::Namespace(NetnsSelector::Here));
         }
@@ -65,6 +67,7 @@ impl Setup {
             lab: None,
             privilege,
             container,
+            engine_calls,
             work,
             template,
             footprint: Arc::default(),

@@ -8,8 +8,8 @@ use anyhow::{Error, anyhow};
 
 use super::context::RoundContext;
 use super::execution::Execution;
-use crate::drill::service::{Log, OPTIONS_VARIABLE, OPTIONS_WITHOUT_ENGINE, Setup};
-use crate::error::{Missing, is_of};
+use crate::drill::service::{Log, OPTIONS_VARIABLE, Setup};
+use crate::error::{Missing, Usage, is_of};
 use crate::fault::Proto;
 use crate::linux::netns::NetNs;
 use crate::linux::process::environment;
@@ -20,6 +20,9 @@ use crate::linux::snapshot::Snapshot;
 const MISSING_IMAGE_SIGNS: [&str; 2] = ["no such image", "image not known"];
 const OPTION_CONFLICT_SIGNS: [&str; 4] =
     ["conflicting options", "option conflicts with", "--no-healthcheck conflicts", "cannot specify both"];
+/// The engines exit with this code if they reject their arguments.
+const ENGINE_ERROR_SIGNS: [&str; 2] = ["exit 125", "code 125"];
+const LOW_PORT_SIGNS: [&str; 1] = ["bind: permission denied"];
 const NO_ROUTE_SIGNS: [&str; 4] =
     ["network is unreachable", "failure in name resolution", "could not resolve host", "eai_again"];
 const ROOT_SIGNS: [&str; 2] = ["run as root", "\"root\" execution"];
@@ -40,16 +43,17 @@ const LOST_ENVIRONMENT_SIGNS: [&str; 10] = [
 /// What drill has seen of the service.
 pub(crate) struct Symptoms<'a> {
     pub(crate) log: &'a Log,
-    pub(crate) had_container_outside: bool,
+    /// Describes a container that it has started outside the drill.
+    pub(crate) escape: Option<String>,
 }
 
 impl Execution<'_> {
     /// Explains an error of the round without a fault.
     pub(crate) fn explain(&self, error: Error) -> Error {
-        if self.context.cancel.is_cancelled() || is_of::<Missing>(&error) {
+        if self.context.cancel.is_cancelled() || is_of::<Missing>(&error) || is_of::<Usage>(&error) {
             return error;
         }
-        let symptoms = Symptoms { log: &self.client.log(), had_container_outside: self.client.had_container_outside() };
+        let symptoms = Symptoms { log: &self.client.log(), escape: self.client.escape() };
         symptoms.explain(self.context, format!("{error:#}"))
     }
 }
@@ -78,8 +82,8 @@ impl Symptoms<'_> {
         let output = format!("{error}\n{messages}").to_lowercase();
         let shows = |signs: &[&str]| signs.iter().any(|sign| output.contains(sign));
 
-        if shows(&[OPTIONS_WITHOUT_ENGINE]) {
-            return Some(format!("to get ${OPTIONS_VARIABLE}, add --engine docker or --engine podman"));
+        if let Some(escape) = &self.escape {
+            return Some(escape.clone());
         }
         if shows(&MISSING_IMAGE_SIGNS) {
             return Some("drill pulls nothing, so build or pull the image first".into());
@@ -90,11 +94,11 @@ impl Symptoms<'_> {
                  and --no-healthcheck; remove the script's option"
             ));
         }
-        if self.had_container_outside {
-            return Some(format!(
-                "the container was started outside the drill, and may still be running; remove it, and write \
-                 `docker run ${OPTIONS_VARIABLE} ...` in the script"
-            ));
+        if setup.container.is_none() && shows(&ENGINE_ERROR_SIGNS) {
+            return Some(format!("if a script passes ${OPTIONS_VARIABLE}, add --engine docker or --engine podman"));
+        }
+        if setup.container.is_some() && setup.lab.is_none() && shows(&LOW_PORT_SIGNS) {
+            return Some("the container uses this host's network, so it needs a port from 1024 up, or root".into());
         }
         if setup.lab.is_some() {
             if let Some(advice) = self.advise_on_host_port(setup) {

@@ -8,6 +8,7 @@ use super::context::RoundContext;
 use super::diagnosis::Symptoms;
 use crate::cleanup::verb::Verb;
 use crate::drill::service::Server;
+use crate::error::{Usage, is_of};
 use crate::record::Event;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -24,8 +25,11 @@ impl RoundContext<'_> {
         while !server.is_up() {
             ensure!(self.cancel.sleep(POLL_INTERVAL), "interrupted");
             if let Err(error) = server.poll() {
+                if is_of::<Usage>(&error) {
+                    return Err(error);
+                }
                 let problem = format!("{error:#}");
-                let symptoms = Symptoms { log: &server.log(), had_container_outside: false };
+                let symptoms = Symptoms { log: &server.log(), escape: server.escape() };
                 let cause = symptoms.diagnose(server.setup(), &problem).map_or_default(|cause| format!("; {cause}"));
                 return Err(anyhow!("{problem}{cause}"));
             }

@@ -7,7 +7,7 @@ use super::orphans::Orphans;
 use crate::id::ProcessId;
 use crate::linux::container::launch::is_engine_process;
 use crate::linux::process::table::ProcessTable;
-use crate::linux::process::{Stat, is_session};
+use crate::linux::process::{Stat, has_address_space, is_session};
 use crate::linux::thread::processor_time;
 
 /// A search for descendants lists every process, which is too slow for each sample.
@@ -101,9 +101,4 @@ fn is_engine_helper(pid: ProcessId) -> bool {
     let Some(stat) = Stat::of(pid) else { return false };
     let is_container = Stat::of(stat.parent).is_some_and(|parent| parent.name == "conmon");
     is_engine_process(pid) || (is_engine_process(stat.parent) && !is_container)
-}
-
-/// An exiting process leaves the list of its cgroup before it becomes a zombie, but after it has lost its memory.
-fn has_address_space(pid: ProcessId) -> bool {
-    crate::linux::process::status(pid).is_some_and(|status| status.vmsize.is_some())
 }

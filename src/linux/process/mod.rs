@@ -83,6 +83,11 @@ pub(crate) fn status(pid: ProcessId) -> Option<Status> {
     parse(pid, "status")
 }
 
+/// An exiting process leaves the list of its cgroup before it becomes a zombie, but after it has lost its memory.
+pub(crate) fn has_address_space(pid: ProcessId) -> bool {
+    status(pid).is_some_and(|status| status.vmsize.is_some())
+}
+
 /// The mounts of the process with this directory in `/proc`.
 pub(crate) fn mounts(process: &Path) -> io::Result<Vec<MountInfo>> {
     let list = fs::read(process.join("mountinfo"))?;

@@ -44,3 +44,12 @@ start_cluster() {
   for i in 1 2 3; do start_etcd $i 3 --pre-vote; done
   becomes 'n1:yes/yes n2:yes/yes n3:yes/yes leader:n[123]'
 }
+
+# Creates ./snap, which runs a command in another cgroup. It needs --privileged.
+install_snap() {
+  local elsewhere
+  elsewhere=$(findmnt -nt cgroup2 -o TARGET | sed -n 1p)/playdead-test-$RANDOM$RANDOM.scope
+  echo "$elsewhere" >>"$ISOLATE_CGROUPS"
+  mkdir "$elsewhere"
+  printf '%s\n' '#!/bin/sh -e' "echo 0 >$elsewhere/cgroup.procs" 'exec "$@"' | install /dev/stdin snap
+}

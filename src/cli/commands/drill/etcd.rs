@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 
-use super::lab::{find_container, launch, prepare_for_labs, repeat_as_root};
+use super::lab::{find_containers, launch, prepare_for_labs, repeat_as_root};
 use super::run_and_report;
 use crate::cli::args::{DrillArgs, TlsArgs};
 use crate::cli::commands::run::dry_run::{self, Heading};
@@ -17,8 +17,8 @@ use crate::cli::selection::Selection;
 use crate::cli::{child, privileges};
 use crate::cluster::{Cluster, TlsFiles};
 use crate::drill::{
-    ContainerCommand, DRILL_NAME, Drill, EngineName, Etcd, EtcdDrill, EtcdOptions, Labs, LeadersDrill, Options,
-    PairOptions, PrivateLabs, RequestNamespace, check_space_for_labs, service_node,
+    Containers, DRILL_NAME, Drill, EngineCall, Etcd, EtcdDrill, EtcdOptions, Labs, LeadersDrill, Options, PairOptions,
+    PrivateLabs, RequestNamespace, check_space_for_labs, service_node,
 };
 use crate::error::Usage;
 use crate::fault::ProgramScope;
@@ -34,12 +34,18 @@ enum Source<'a> {
     Nodes,
 }
 
-pub(super) fn run(selection: &Selection, args: &DrillArgs, mut options: Options, json: bool) -> Result<ExitCode> {
+pub(super) fn run(
+    selection: &Selection,
+    args: &DrillArgs,
+    mut options: Options,
+    seen: Option<EngineCall>,
+    json: bool,
+) -> Result<ExitCode> {
     let source = choose_source(selection, args, &options)?;
     args.lab.check()?;
     let plans = args.plans(source == Source::PrivateLab)?;
     let pair = args.pair_options(shell_command(&args.command)?)?;
-    let container = find_container(args, &options, source == Source::PrivateLab, !plans.is_empty())?;
+    let containers = find_containers(args, seen, &options, source == Source::PrivateLab, !plans.is_empty())?;
     let conditions = args.lab_conditions();
     if source == Source::PrivateLab {
         options.selectors.push(TargetSelector::Node(service_node(args.copy_hosts())));
@@ -54,18 +60,18 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, mut options: Options,
         return dry_run::print(&heading, &etcd.list_rounds(&options, &pair_rounds)?, json);
     }
 
-    if let Some(purpose) = need_for_root(args, &options, source, container.as_ref())
+    if let Some(purpose) = need_for_root(args, &options, source, &containers)
         && let Some(code) = repeat_as_root("--etcd", purpose)?
     {
         return Ok(code);
     }
-    let launch = launch(privilege, container.clone())?;
+    let launch = launch(privilege, &containers)?;
 
     // A signal must not end this process before it has removed the lab.
     let cancel = cancel_on_signals()?;
     let mut labs = None;
     if source == Source::PrivateLab {
-        prepare_for_labs(args, &mut options, &[&container]);
+        prepare_for_labs(args, &mut options, &[&containers]);
         let version = conditions.etcd_version()?;
         check_space_for_labs(options.jobs.unwrap_or(1).min(etcd.max_jobs(&options).max(pair_rounds.len())))?;
         labs = Some(PrivateLabs { conditions: conditions.clone(), copies: args.copy_hosts(), version });
@@ -98,18 +104,13 @@ fn check(options: &Options, etcd: &EtcdOptions) -> Result<(), String> {
 }
 
 /// The part of this drill that a root session cannot provide, if any.
-fn need_for_root(
-    args: &DrillArgs,
-    options: &Options,
-    source: Source,
-    container: Option<&ContainerCommand>,
-) -> Option<&'static str> {
+fn need_for_root(args: &DrillArgs, options: &Options, source: Source, containers: &Containers) -> Option<&'static str> {
     match source {
         Source::PrivateLab => Some("a private cluster"),
         Source::Nodes => Some("a nodes file"),
         Source::Url(_) if !options.selectors.is_empty() => Some("a target"),
         Source::Url(_) if args.privileged || args.user.is_some() => Some("--user or --privileged"),
-        Source::Url(_) if container.is_some_and(|container| container.engine == EngineName::Docker) => Some("Docker"),
+        Source::Url(_) if containers.has_docker() => Some("Docker"),
         Source::Url(_) => None,
     }
 }

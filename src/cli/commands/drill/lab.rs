@@ -1,6 +1,7 @@
 //! What `drill --etcd` and `drill --server` do before their first lab: get root, and reach the container engine.
 
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::{Result, bail};
 use nix::unistd::geteuid;
@@ -8,7 +9,7 @@ use nix::unistd::geteuid;
 use crate::cleanup::work::WorkDirectory;
 use crate::cli::args::DrillArgs;
 use crate::cli::{out, sudo_drill};
-use crate::drill::{ContainerCommand, Judge, Launch, Options, Placement};
+use crate::drill::{Containers, EngineCall, Judge, Launch, Options, Placement};
 use crate::lab;
 use crate::linux::process::privilege::Privilege;
 use crate::linux::remedy;
@@ -27,13 +28,14 @@ pub(super) fn repeat_as_root(option: &str, purpose: &str) -> Result<Option<ExitC
     bail!(remedy::denied(format!("{option} needs {needed} for {purpose}"), Capability::SysAdmin));
 }
 
-/// `None` if the service is a plain process.
-pub(super) fn find_container(
+/// `seen` is the call that has ended the previous attempt of the drill.
+pub(super) fn find_containers(
     args: &DrillArgs,
+    seen: Option<EngineCall>,
     options: &Options,
     has_private_lab: bool,
     has_rounds_with_one_copy: bool,
-) -> Result<Option<ContainerCommand>> {
+) -> Result<Containers> {
     let command: Vec<_> = args.command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let placement = Placement {
         has_private_lab,
@@ -45,21 +47,24 @@ pub(super) fn find_container(
             && options.patterns.ok.is_none(),
         is_server: false,
     };
-    ContainerCommand::find(&command, args.engine, placement)
+    Containers::of_service(&command, args.engine, seen, placement)
 }
 
-pub(super) fn launch(privilege: Privilege, container: Option<ContainerCommand>) -> Result<Launch> {
-    let Some(container) = container else { return Ok(Launch { privilege, container: None }) };
+pub(super) fn launch(privilege: Privilege, containers: &Containers) -> Result<Launch> {
+    let engine_calls = Arc::clone(&containers.calls);
+    let Some(command) = containers.command.clone() else {
+        return Ok(Launch { privilege, container: None, engine_calls });
+    };
     // Root's Podman needs its capabilities, and access to root's Docker is worth as much.
     let privilege = if privilege.user().is_none() && geteuid().is_root() { Privilege::Kept } else { privilege };
-    Ok(Launch { container: Some(container.connect(privilege.user())?), privilege })
+    Ok(Launch { container: Some(command.connect(privilege.user())?), privilege, engine_calls })
 }
 
 /// Removes the labs of killed drills. Settles on one job if the options show that several would share something.
-pub(super) fn prepare_for_labs(args: &DrillArgs, options: &mut Options, containers: &[&Option<ContainerCommand>]) {
+pub(super) fn prepare_for_labs(args: &DrillArgs, options: &mut Options, containers: &[&Containers]) {
     out::notes(&lab::remove_abandoned(WorkDirectory::of_command));
 
-    let mut obstacle = containers.iter().copied().flatten().find_map(ContainerCommand::obstacle_to_jobs);
+    let mut obstacle = containers.iter().copied().find_map(Containers::obstacle_to_jobs);
     if !args.own_server.forward.is_empty() {
         let advice = "use $PLAYDEAD_JOB to give each its own database";
         if options.jobs > Some(1) {

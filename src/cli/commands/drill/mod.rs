@@ -12,7 +12,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
+use derive_more::Display;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use self::etcd_progress::EtcdProgress;
@@ -20,17 +21,33 @@ use crate::cleanup::cancel::CancelToken;
 use crate::cli::args::DrillArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{logging, out};
-use crate::drill::{Drill, Reporter, is_after_stop};
+use crate::drill::{Drill, EngineCall, Reporter, is_after_stop};
 use crate::linux::process::privilege::sudo_user;
 use crate::record::{self, Event, Record, RunResult, Stamped};
 
+/// Ends an attempt of the drill that was not prepared for this engine. The attempt has left no record.
+#[derive(Debug, Display)]
+#[display("COMMAND also starts a container with `{_0}`; name the service's engine with --engine")]
+struct NeedsEngine(EngineCall);
+
+impl std::error::Error for NeedsEngine {}
+
 pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -> Result<ExitCode> {
+    let NeedsEngine(call) = match attempt(selection, args, None, json) {
+        Ok(code) => return Ok(code),
+        Err(error) => error.downcast()?,
+    };
+    out::note(&format!("COMMAND starts a container with `{call}`, so drill starts again with that engine"));
+    attempt(selection, args, Some(call), json)
+}
+
+fn attempt(selection: &Selection, args: &DrillArgs, seen: Option<EngineCall>, json: bool) -> Result<ExitCode> {
     let options = options::common(selection, args)?;
     if args.etcd.is_some() {
-        return etcd::run(selection, args, options, json);
+        return etcd::run(selection, args, options, seen, json);
     }
     if let Some(command) = &args.own_server.server {
-        return server::run(selection, args, command, options, json);
+        return server::run(selection, args, command, options, seen, json);
     }
     peer::run(selection, args, options, json)
 }
@@ -41,8 +58,15 @@ fn run_and_report(drill: Drill, args: &DrillArgs, cancel: &CancelToken, json: bo
     let shared = Arc::clone(&reporter);
     record.set_drill_reporter(Box::new(move |events, outcome| shared.for_record(events, outcome)));
 
+    let engine_calls = drill.engine_calls();
     let ended = drill.run(&record, cancel)?;
     let written = record.finish();
+    if let Some(call) = engine_calls.needed()
+        && !cancel.is_cancelled()
+    {
+        record.discard()?;
+        bail!(NeedsEngine(call.clone()));
+    }
     if json {
         out::print_json(&reporter.document(&record.events(), &ended))?;
     } else {

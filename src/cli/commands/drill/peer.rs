@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use super::lab::launch;
 use super::run_and_report;
 use crate::cli::args::DrillArgs;
 use crate::cli::commands::run::cancel_on_signals;
 use crate::cli::commands::run::dry_run::{self, Heading};
 use crate::cli::selection::Selection;
 use crate::cli::{child, privileges};
-use crate::drill::{DRILL_NAME, Drill, Launch, Options, PeerDrill, PeerOptions, Setup};
+use crate::drill::{Containers, DRILL_NAME, Drill, Options, PeerDrill, PeerOptions, Setup};
 use crate::error::Usage;
 use crate::ops::{self, Credentials};
 use crate::session::sudo;
@@ -51,7 +52,7 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, options: Options, jso
     };
 
     let nodes = executor.cluster.names();
-    let drill = PeerDrill { setup: Setup::new(options, executor, Launch { privilege, container: None })?, peer };
+    let drill = PeerDrill { setup: Setup::new(options, executor, launch(privilege, &Containers::default())?)?, peer };
     let listing = drill.rehearse(args.dry_run)?;
     if args.dry_run {
         let heading = Heading { title: DRILL_NAME, name: DRILL_NAME, seed: 0, nodes: &nodes };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
-use super::lab::{find_container, launch, prepare_for_labs, repeat_as_root};
+use super::lab::{find_containers, launch, prepare_for_labs, repeat_as_root};
 use super::peer::peer_options;
 use super::run_and_report;
 use crate::cli::args::DrillArgs;
@@ -14,7 +14,7 @@ use crate::cli::commands::run::dry_run::{self, Heading};
 use crate::cli::commands::run::{cancel_on_signals, shell_command};
 use crate::cli::selection::Selection;
 use crate::drill::{
-    ContainerCommand, DRILL_NAME, Drill, Labs, LeadersDrill, Options, ServerDrill, ServerOptions, service_node,
+    Containers, DRILL_NAME, Drill, EngineCall, Labs, LeadersDrill, Options, ServerDrill, ServerOptions, service_node,
 };
 use crate::error::Usage;
 use crate::fault::{PeerSpec, ProgramScope};
@@ -28,21 +28,22 @@ pub(super) fn run(
     args: &DrillArgs,
     command: &str,
     mut options: Options,
+    seen: Option<EngineCall>,
     json: bool,
 ) -> Result<ExitCode> {
     if !options.selectors.is_empty() || selection.file.as_ref().is_some_and(|file| !file.is_found) {
         bail!(Usage("--server starts COMMAND in a private lab, so it takes neither a target nor nodes".into()));
     }
     let pair = args.pair_options(shell_command(&args.command)?)?;
-    let mut service_container = find_container(args, &options, true, pair.is_none())?;
-    let mut server_container = ContainerCommand::of_server(command)?;
+    let mut service_container = find_containers(args, seen, &options, true, pair.is_none())?;
+    let mut server_container = Containers::of_server(command)?;
     place_service(args, &mut options);
     options.check().map_err(Usage)?;
 
     let privilege = child::privilege(args.user.as_deref(), args.privileged)?;
     if args.dry_run {
         // A dry run calls no engine.
-        (service_container, server_container) = (None, None);
+        (service_container, server_container) = Default::default();
     } else if let Some(code) = repeat_as_root("--server", "a private lab")? {
         return Ok(code);
     } else {
@@ -51,10 +52,10 @@ pub(super) fn run(
     let server = ServerOptions {
         command: command.to_owned(),
         ready: args.own_server.server_ready.clone(),
-        launch: launch(privilege.clone(), server_container)?,
+        launch: launch(privilege.clone(), &server_container)?,
         forwards: args.own_server.forward.clone(),
     };
-    let launch = launch(privilege, service_container)?;
+    let launch = launch(privilege, &service_container)?;
     let drill = match pair {
         Some(pair) => Drill::Leaders(LeadersDrill { options, pair, launch, labs: Labs::Server(Box::new(server)) }),
         None => Drill::Server(ServerDrill { options, peer: peer_options(args)?, launch, server }),

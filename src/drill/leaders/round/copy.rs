@@ -14,7 +14,9 @@ use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::service::ServiceId;
 use crate::drill::lab::{LabHost, Relay};
 use crate::drill::leaders::{Coordinator, PairOptions};
-use crate::drill::service::{CheckRun, Launcher, Log, Party, RepeatedCommand, RunningService};
+use crate::drill::service::{
+    CheckRun, ContainerOptions, Launcher, Log, RepeatedCommand, RunningService, freeze, kill_departed,
+};
 use crate::drill::stage::RoundContext;
 use crate::fault::Kind;
 use crate::id::Inode;
@@ -94,6 +96,16 @@ impl ServiceCopy {
         self.connected = None;
         self.check_readiness(false);
         self.service.start(&mut self.launcher, &self.log).map(drop)
+    }
+
+    /// Fails with `MissedFreeze` if a process has left its cgroups.
+    pub(super) fn freeze(&mut self) -> Result<()> {
+        freeze(&self.id, &mut self.launcher)
+    }
+
+    pub(super) fn kill(&mut self) -> Result<()> {
+        kill_departed(&self.id, &mut self.launcher)?;
+        self.service.kill().map(drop)
     }
 
     /// If the command has exited, kills the processes that it has left, as systemd and container engines do, and
@@ -229,7 +241,7 @@ impl ServiceCopy {
 pub(super) fn launcher_on(
     context: &RoundContext,
     host: &LabHost,
-    container_options: BTreeMap<Party, String>,
+    container_options: ContainerOptions,
 ) -> Result<Launcher> {
     let setup = context.setup;
     let selectors = vec![TargetSelector::Node(host.name.clone())];

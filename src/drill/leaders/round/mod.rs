@@ -29,7 +29,7 @@ use super::PairOptions;
 use super::judge::{CopyRecording, PairRecording, Span};
 use super::plan::PairPlan;
 use crate::cleanup::cancel::CancelToken;
-use crate::drill::service::{Log, ServerDown};
+use crate::drill::service::{Log, MissedFreeze, ServerDown};
 use crate::drill::stage::RoundContext;
 use crate::linux::thread::start_in;
 use crate::record::outcome::Note;
@@ -107,7 +107,10 @@ pub(super) fn run(
 
     let output = round.record(&recording);
     if let Err(error) = result {
-        recording.server_problem = Some(error.downcast::<ServerDown>()?.0);
+        match error.downcast::<MissedFreeze>() {
+            Ok(missed) => recording.fault_problems.push(missed.to_string()),
+            Err(error) => recording.server_problem = Some(error.downcast::<ServerDown>()?.0),
+        }
     }
     context.save_recording(plan.name, &recording)?;
     Ok(round.add_output(recording.judge(), output))

@@ -12,8 +12,10 @@ use super::copy::ServiceCopy;
 use super::waits::PairState;
 use crate::drill::lab::{History, LeaseId};
 use crate::drill::leaders::judge::{CopyRecording, MIN_TERM, NotReady};
+use crate::drill::service::Escape;
 use crate::drill::stage::{Conclusive, Steps, Symptoms};
-use crate::error::Usage;
+use crate::error::{Usage, is_of};
+use crate::linux::copy_tree::copy_tree;
 
 const FIRST: usize = 0;
 const SECOND: usize = 1;
@@ -68,11 +70,9 @@ impl PairRound<'_> {
         self.copies[FIRST].set_up(command, timeout, self.context.cancel)?;
 
         // Each copy expects its files in its own directory.
+        let work = setup.work.real_path()?;
         for copy in SECOND..self.copies.len() {
-            let destination = setup.work_of(&self.name(copy));
-            let destination = shlex::try_quote(&destination)?;
-            let copy_files = format!(r#"cp -RP --preserve=mode "$PLAYDEAD_WORK/." {destination}"#);
-            let copied = self.copies[FIRST].set_up(&copy_files, timeout, self.context.cancel);
+            let copied = copy_tree(&work.join(self.name(FIRST)), &work.join(self.name(copy)));
             copied.with_context(|| format!("cannot copy the files in $PLAYDEAD_WORK to {}", self.name(copy)))?;
         }
 
@@ -125,6 +125,7 @@ impl PairRound<'_> {
                 );
                 Err(self.explain(copy, problem))
             }
+            Err(error) if is_of::<Usage>(&error) => Err(error),
             Err(error) => match [FIRST, SECOND].into_iter().find(|copy| self.describe_exits(*copy).is_some()) {
                 Some(copy) => Err(self.explain(copy, format!("{error:#}"))),
                 None => Err(error),
@@ -177,7 +178,7 @@ impl PairRound<'_> {
         // The error must not be replaced by one of these.
         let _ = copy.sample();
         let _ = copy.service.stop();
-        let symptoms = Symptoms { log: &copy.log(), had_container_outside: copy.service.had_container_outside };
+        let symptoms = Symptoms { log: &copy.log(), escape: copy.service.escape.as_ref().map(Escape::for_service) };
         symptoms.explain(self.context, problem)
     }
 

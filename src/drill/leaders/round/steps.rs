@@ -141,7 +141,7 @@ impl PairRound<'_> {
     fn freeze(&mut self, copy: usize) -> Result<()> {
         let start = self.journal.begin_fault();
         self.journal.lock().copies[copy].begin_freeze(start);
-        self.copies[copy].id.cgroups().set_frozen(true)?;
+        self.copies[copy].freeze()?;
         self.record_action(copy, Verb::Pause.name());
         self.phase(&format!("{} is frozen", self.name(copy)));
         Ok(())
@@ -168,7 +168,7 @@ impl PairRound<'_> {
     fn kill_copy(&mut self, copy: usize, now: Duration) -> Result<()> {
         self.journal.lock().copies[copy].begin_downtime(now);
         self.restarts[copy] = None;
-        self.copies[copy].service.kill()?;
+        self.copies[copy].kill()?;
         self.record_action(copy, Verb::Kill.name());
         Ok(())
     }

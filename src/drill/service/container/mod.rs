@@ -3,42 +3,45 @@
 //! The engine must be known before COMMAND starts, because its options depend on it. A drill of a plain process must not
 //! call any engine.
 
+mod calls;
+mod escape;
+mod options;
 mod run_command;
-mod script;
 mod server;
+mod shim;
 
-use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Result, bail};
+use derive_more::Display;
 use nix::unistd::User;
+use serde::{Deserialize, Serialize};
 
+pub(crate) use self::calls::{EngineCall, EngineCalls};
+pub(crate) use self::escape::Escape;
+pub(super) use self::escape::PlaceholderWatch;
+pub(crate) use self::options::{ContainerOptions, OPTIONS_VARIABLE};
 use self::run_command::RunCommand;
-use crate::cleanup::work::WorkDirectory;
+pub(crate) use self::shim::run_as_engine;
 use crate::error::Usage;
 use crate::linux::container::launch::LaunchEngine;
-use crate::linux::process::environment;
-
-/// Gives a script the options for `docker run` or `podman run`.
-pub(crate) const OPTIONS_VARIABLE: &str = "PLAYDEAD_CONTAINER_OPTIONS";
-/// Its value if drill knows of no engine. With an empty one, the container would start outside the drill and outlive it.
-pub(crate) const OPTIONS_WITHOUT_ENGINE: &str = "--playdead-needs-an-engine";
 
 /// Names the directory that the copies of `--leads` share.
 pub(super) const SHARED_VARIABLE: &str = "PLAYDEAD_SHARED";
 
-const TLS_FILE_VARIABLES: [&str; 3] = ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"];
-const LOGIN_VARIABLES: [&str; 2] = ["ETCDCTL_USER", "ETCDCTL_PASSWORD"];
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+#[derive(Debug, Display, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[display("{}", self.program())]
 pub(crate) enum EngineName {
     Docker,
     Podman,
 }
 
 impl EngineName {
+    const ALL: [Self; 2] = [Self::Docker, Self::Podman];
+
     fn of_program(path: &str) -> Option<Self> {
-        [Self::Docker, Self::Podman].into_iter().find(|engine| Path::new(path).ends_with(engine.program()))
+        Self::ALL.into_iter().find(|engine| Path::new(path).ends_with(engine.program()))
     }
 
     fn program(self) -> &'static str {
@@ -49,8 +52,26 @@ impl EngineName {
     }
 }
 
+/// The value of `--engine`.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub(crate) enum EngineChoice {
+    Docker,
+    Podman,
+    None,
+}
+
+impl EngineChoice {
+    fn engine(self) -> Option<EngineName> {
+        match self {
+            Self::Docker => Some(EngineName::Docker),
+            Self::Podman => Some(EngineName::Podman),
+            Self::None => None,
+        }
+    }
+}
+
 /// What decides which of the engine's options can work.
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Placement {
     pub(crate) has_private_lab: bool,
@@ -66,19 +87,26 @@ pub(crate) struct Placement {
     pub(crate) is_server: bool,
 }
 
+/// What drill knows about the containers of COMMAND or `--server`. The default is for a command that it does not watch.
+#[derive(Default)]
+pub(crate) struct Containers {
+    /// `None` for a plain process, or for a script that has not called an engine yet.
+    pub(crate) command: Option<ContainerCommand>,
+    pub(crate) calls: Arc<EngineCalls>,
+}
+
 /// How COMMAND starts its container.
 #[derive(Debug, Clone)]
-pub(crate) struct ContainerCommand {
-    pub(crate) engine: EngineName,
-    /// `None` for a script.
-    run: Option<RunCommand>,
+pub(crate) enum ContainerCommand {
+    Direct(RunCommand),
+    Script(EngineCall),
 }
 
 /// A [`ContainerCommand`] whose engine has answered.
 #[derive(Debug, Clone)]
 pub(crate) struct ContainerService {
     pub(super) engine: LaunchEngine,
-    run: Option<RunCommand>,
+    command: ContainerCommand,
 }
 
 pub(super) struct Commands {
@@ -87,82 +115,72 @@ pub(super) struct Commands {
     pub(super) after_kill: Option<String>,
 }
 
-impl ContainerCommand {
-    /// `None` for a plain process. `chosen` is the value of `--engine`.
-    pub(crate) fn find(command: &[String], chosen: Option<EngineName>, placement: Placement) -> Result<Option<Self>> {
-        let run = RunCommand::parse(command, placement)?;
-        let engine = match (&run, chosen) {
-            (Some(run), Some(chosen)) if run.engine != chosen => {
-                bail!(Usage(format!("COMMAND runs {}; remove --engine", run.engine.program())))
+impl Containers {
+    /// `seen` is the call that has ended the previous attempt of the drill.
+    pub(crate) fn of_service(
+        words: &[String],
+        chosen: Option<EngineChoice>,
+        seen: Option<EngineCall>,
+        placement: Placement,
+    ) -> Result<Self> {
+        let containers = if let Some(run) = RunCommand::parse(words, placement)? {
+            if chosen.is_some_and(|chosen| chosen.engine() != Some(run.engine)) {
+                bail!(Usage(format!("COMMAND runs {}; remove --engine", run.engine)));
             }
-            (Some(run), _) => Some(run.engine),
-            (None, Some(chosen)) => Some(chosen),
-            (None, None) => script::find_engine(&script::read(command)?)?,
+            Self { command: Some(ContainerCommand::Direct(run)), calls: Arc::default() }
+        } else {
+            let engines = chosen.map_or(EngineName::ALL.to_vec(), |chosen| Vec::from_iter(chosen.engine()));
+            let call = seen.or(chosen.and_then(EngineChoice::engine).map(EngineCall::of));
+            let calls = Arc::new(EngineCalls::with_shims(placement, engines));
+            Self { command: call.map(ContainerCommand::Script), calls }
         };
-        if engine == Some(EngineName::Docker) && placement.has_target {
+        if containers.has_docker() && placement.has_target {
             bail!(Usage("Docker cannot start COMMAND in a target; remove either the target or COMMAND".into()));
         }
-        Ok(engine.map(|engine| Self { engine, run }))
+        Ok(containers)
     }
 
-    /// Why its containers may not be able to run side by side.
+    pub(crate) fn has_docker(&self) -> bool {
+        self.command.as_ref().is_some_and(|command| command.call().engine == EngineName::Docker)
+    }
+
+    /// Why they may not be able to run side by side.
     pub(crate) fn obstacle_to_jobs(&self) -> Option<String> {
-        match &self.run {
-            Some(run) => {
+        match self.command.as_ref()? {
+            ContainerCommand::Direct(run) => {
                 Some(format!("the containers of several jobs would share the {}", run.shared_option.as_ref()?))
             }
-            None => Some("a script starts the container, so drill cannot see its name and volumes".into()),
+            ContainerCommand::Script(_) => {
+                Some("a script starts the container, so drill cannot foresee its name and volumes".into())
+            }
+        }
+    }
+}
+
+impl ContainerCommand {
+    fn call(&self) -> EngineCall {
+        match self {
+            Self::Direct(run) if run.is_server => {
+                EngineCall { engine: run.engine, words: shlex::split(&run.engine_words.join(" ")).unwrap_or_default() }
+            }
+            Self::Direct(run) => EngineCall { engine: run.engine, words: run.engine_words.clone() },
+            Self::Script(call) => call.clone(),
         }
     }
 
     pub(crate) fn connect(self, user: Option<&User>) -> Result<ContainerService> {
-        let words = match &self.run {
-            Some(run) if run.is_server => shlex::split(&run.engine_words.join(" ")).unwrap_or_default(),
-            Some(run) => run.engine_words.clone(),
-            None => vec![self.engine.program().into()],
-        };
-        Ok(ContainerService { engine: LaunchEngine::detect(words, user)?, run: self.run })
+        Ok(ContainerService { engine: LaunchEngine::detect(self.call().words, user)?, command: self })
     }
 }
 
 impl ContainerService {
-    /// The shell commands with drill's `options`. `None` for a script, which reads them from [`OPTIONS_VARIABLE`].
+    /// The shell commands with drill's `options`. `None` for a script, whose calls get them from a shim.
     pub(super) fn commands_with(&self, options: &[String], group: &str) -> Result<Option<Commands>> {
-        if let Some(run) = &self.run {
-            if run.is_server {
-                return server::commands(run, options, group).map(Some);
-            }
-            let first = shlex::try_join(run.with_options(options).iter().map(String::as_str))?;
-            return Ok(Some(Commands { first, after_kill: None }));
+        let ContainerCommand::Direct(run) = &self.command else { return Ok(None) };
+        if run.is_server {
+            return server::commands(run, options, group).map(Some);
         }
-        if let Some(option) = options.iter().find(|option| option.contains(char::is_whitespace)) {
-            bail!(Usage(format!("${OPTIONS_VARIABLE} cannot hold {option:?}; use a path without spaces")));
-        }
-        Ok(None)
+        let first = shlex::try_join(run.with_options(options).iter().map(String::as_str))?;
+        Ok(Some(Commands { first, after_kill: None }))
     }
-}
-
-/// The options that give a container drill's `variables` and the files that they name. The engine takes the values from
-/// its own environment, so no password is on its command line.
-pub(super) fn sharing_options(variables: &BTreeMap<String, String>) -> Vec<String> {
-    let mut variables = variables.clone();
-    for name in TLS_FILE_VARIABLES.into_iter().chain(LOGIN_VARIABLES) {
-        if let Some(inherited) = environment::original(name) {
-            variables.entry(name.into()).or_insert(inherited);
-        }
-    }
-
-    let mut options = Vec::new();
-    for (name, value) in &variables {
-        options.push(format!("--env={name}"));
-        if name == WorkDirectory::VARIABLE || name == SHARED_VARIABLE {
-            options.push(format!("--volume={value}:{value}"));
-        } else if TLS_FILE_VARIABLES.contains(&name.as_str()) && value.starts_with('/') {
-            options.push(format!("--volume={value}:{value}:ro"));
-        }
-    }
-    // One file can hold both the certificate and its key.
-    options.sort();
-    options.dedup();
-    options
 }

@@ -9,6 +9,8 @@ use crate::error::Usage;
 const LONG_SWITCHES: &str = "detach disable-content-trust env-host help http-proxy init interactive no-healthcheck \
     no-hostname no-hosts oom-kill-disable passwd privileged publish-all quiet read-only read-only-tmpfs replace rm rmi \
     rootfs sig-proxy tls-verify tty unsetenv-all use-api-socket";
+/// The options before the subcommand that take no value.
+const GLOBAL_SWITCHES: &str = "-D --debug --noout -r --remote --syslog --tls --tlsverify --transient-store";
 const SHORT_SWITCHES: &str = "diPqt";
 /// A usual command line for a server has these. drill names, reaches, restarts and removes that container itself.
 const SET_FOR_SERVER: &str =
@@ -20,7 +22,7 @@ const USE_RUNNING_CONTAINER: &str =
     "or start the container yourself, and test it on your own cluster with --container NAME";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct RunCommand {
+pub(crate) struct RunCommand {
     pub(super) engine: EngineName,
     /// The program and its global options.
     pub(super) engine_words: Vec<String>,
@@ -40,22 +42,45 @@ struct RunOption {
 impl RunCommand {
     /// `None` for any other command.
     pub(super) fn parse(command: &[String], placement: Placement) -> Result<Option<Self>, Usage> {
-        let Some(engine) = find_engine(command)? else { return Ok(None) };
-        let is_subcommand = |word: &String| word == "run" || OTHER_SUBCOMMANDS.contains(&word.as_str());
-        let Some(position) = command.iter().position(is_subcommand) else { return Ok(None) };
-        match (command[position].as_str(), engine) {
-            ("run", _) => {}
+        let Some((program, engine)) = find_engine(command)? else { return Ok(None) };
+        let Some(offset) = find_subcommand(&command[program + 1..]) else { return Ok(None) };
+        let position = program + 1 + offset;
+        match command[position].as_str() {
+            "run" => Self::read(engine, &command[..position], &command[position + 1..], placement).map(Some),
             // Rootless Podman can keep such a container in the service's namespace and cgroup.
-            (_, EngineName::Podman) => return Ok(None),
-            (other, EngineName::Docker) => return Err(refuse_subcommand(other)),
+            other if engine == EngineName::Docker && OTHER_SUBCOMMANDS.contains(&other) => {
+                Err(refuse_subcommand(other))
+            }
+            _ => Ok(None),
         }
+    }
 
-        let mut engine_words = command[..position].to_vec();
+    /// `arguments` follow the program, and have `run` at `position`. Leaves out the options that drill has `supplied`
+    /// to the script.
+    pub(super) fn of_script(
+        engine: EngineName,
+        arguments: &[String],
+        position: usize,
+        supplied: &str,
+        placement: Placement,
+    ) -> Result<Self, Usage> {
+        let before = [&[engine.program().into()], &arguments[..position]].concat();
+        let mut after = arguments[position + 1..].to_vec();
+        let supplied: Vec<_> = supplied.split(' ').collect();
+        if let Some(start) = after.windows(supplied.len()).position(|words| words == supplied) {
+            after.drain(start..start + supplied.len());
+        }
+        Self::read(engine, &before, &after, placement)
+    }
+
+    /// The words are those `before` and `after` the subcommand.
+    fn read(engine: EngineName, before: &[String], after: &[String], placement: Placement) -> Result<Self, Usage> {
+        let mut engine_words = before.to_vec();
         engine_words.pop_if(|word| word == "container");
 
         let mut options = Vec::new();
         let mut arguments = Vec::new();
-        let mut rest = &command[position + 1..];
+        let mut rest = after;
         while rest.first().is_some_and(|word| word.starts_with('-') && word != "--") {
             let earlier = options.len();
             let (words, later) = rest.split_at(read_option(rest, &mut options).min(rest.len()));
@@ -70,7 +95,7 @@ impl RunCommand {
 
         check_options(&options, engine, placement)?;
         let shared_option = options.iter().find(|option| option.is_shared()).map(|option| option.name.clone());
-        Ok(Some(Self { engine, engine_words, arguments, is_server: placement.is_server, shared_option }))
+        Ok(Self { engine, engine_words, arguments, is_server: placement.is_server, shared_option })
     }
 
     /// The user's options come last, so that their variables win.
@@ -79,17 +104,33 @@ impl RunCommand {
     }
 }
 
-fn find_engine(command: &[String]) -> Result<Option<EngineName>, Usage> {
-    let is_prefix = |word: &&String| *word == "env" || *word == "sudo" || word.starts_with('-') || word.contains('=');
-    let Some(program) = command.iter().find(|word| !is_prefix(word)) else { return Ok(None) };
+/// Also returns the position of its program.
+fn find_engine(command: &[String]) -> Result<Option<(usize, EngineName)>, Usage> {
+    let is_prefix = |word: &String| word == "env" || word == "sudo" || word.starts_with('-') || word.contains('=');
+    let Some(position) = command.iter().position(|word| !is_prefix(word)) else { return Ok(None) };
+    let program = &command[position];
     if program == "docker-compose" {
         return Err(refuse_subcommand("compose"));
     }
-    let engine = EngineName::of_program(program);
-    if engine.is_some() && command[0] == "sudo" {
+    let Some(engine) = EngineName::of_program(program) else { return Ok(None) };
+    if command[0] == "sudo" {
         return Err(Usage(format!("remove sudo from COMMAND; to run {program} as root, give drill --privileged")));
     }
-    Ok(engine)
+    Ok(Some((position, engine)))
+}
+
+/// Its position among the `arguments` that follow the engine's program.
+pub(super) fn find_subcommand(arguments: &[String]) -> Option<usize> {
+    let mut position = 0;
+    loop {
+        let word = arguments.get(position)?;
+        if !word.starts_with('-') && word != "container" {
+            return Some(position);
+        }
+        let is_option_name = (word.starts_with("--") && !word.contains('=')) || word.len() == "-H".len();
+        let takes_value = is_option_name && !GLOBAL_SWITCHES.split(' ').any(|switch| switch == word);
+        position += if takes_value { 2 } else { 1 };
+    }
 }
 
 fn refuse_subcommand(name: &str) -> Usage {
@@ -241,6 +282,28 @@ mod tests {
         }
         for line in ["./service docker run", "cargo run", "env", "sudo ./service", "podman start -a app"] {
             assert_eq!(parse(line).unwrap(), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn only_the_word_after_the_global_options_is_the_subcommand() {
+        for (line, subcommand) in [
+            ("-D --context run -Hunix://x --config=run build -t run .", "build"),
+            ("logs run", "logs"),
+            ("--tls container run app", "run"),
+            ("compose run app", "compose"),
+        ] {
+            let words = shlex::split(line).unwrap();
+            assert_eq!(words[find_subcommand(&words).unwrap()], subcommand, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_script_may_pass_drills_options_itself() {
+        for line in ["run -e A app --rm", "run -e A --rm --cgroup-parent=p app --rm"] {
+            let words = shlex::split(line).unwrap();
+            let run = RunCommand::of_script(EngineName::Podman, &words, 0, "--rm --cgroup-parent=p", PLACEMENT);
+            assert_eq!(run.unwrap().with_options(&["OURS".into()]).join(" "), "podman run OURS -e A app --rm");
         }
     }
 

@@ -2,13 +2,15 @@
 //!
 //! The option is shell text, whose variables expand only when the server starts. So its words keep their quotes.
 
+use std::sync::Arc;
+
 use anyhow::{Result, ensure};
 
 use super::run_command::RunCommand;
-use super::{Commands, ContainerCommand, Placement, script};
+use super::{Commands, ContainerCommand, Containers, EngineCalls, EngineName, Placement};
 use crate::error::Usage;
 
-const IN_SCRIPT: &str = "drill cannot kill and restart a container that a script starts; begin --server with \
+pub(super) const IN_SCRIPT: &str = "drill cannot kill and restart a container that a script starts; begin --server with \
      `docker run` or `podman run`, and run no other command in it";
 const PLACEMENT: Placement = Placement {
     has_private_lab: true,
@@ -19,9 +21,8 @@ const PLACEMENT: Placement = Placement {
     is_server: true,
 };
 
-impl ContainerCommand {
-    /// `None` for a plain process.
-    pub(crate) fn of_server(text: &str) -> Result<Option<Self>> {
+impl Containers {
+    pub(crate) fn of_server(text: &str) -> Result<Self> {
         let mut words = quoted_words(text);
         if words.first().is_some_and(|word| word == "exec") {
             words.remove(0);
@@ -31,12 +32,10 @@ impl ContainerCommand {
         }
         if let Some(run) = RunCommand::parse(&words, PLACEMENT).map_err(|error| Usage(format!("--server: {error}")))? {
             ensure!(!words.iter().any(|word| joins_commands(word)), Usage(IN_SCRIPT.into()));
-            return Ok(Some(Self { engine: run.engine, run: Some(run) }));
+            return Ok(Self { command: Some(ContainerCommand::Direct(run)), calls: Arc::default() });
         }
-
-        let scripts = script::read(&shlex::split(text).unwrap_or_default())?;
-        ensure!(matches!(script::find_engine(&scripts), Ok(None)), Usage(IN_SCRIPT.into()));
-        Ok(None)
+        // The shims only refuse.
+        Ok(Self { command: None, calls: Arc::new(EngineCalls::with_shims(PLACEMENT, EngineName::ALL.to_vec())) })
     }
 }
 
@@ -81,7 +80,9 @@ mod tests {
             ("exec docker run -d --rm --name db -p 1:1 \\\n  --restart=always db -p 2", "docker", "db -p 2"),
             ("A=1 podman run -dit db 'a;b' 2>&1", "env A=1 podman", "db 'a;b' 2>&1"),
         ] {
-            let run = ContainerCommand::of_server(text).unwrap().unwrap().run.unwrap();
+            let Some(ContainerCommand::Direct(run)) = Containers::of_server(text).unwrap().command else {
+                panic!("{text}")
+            };
             let commands = commands(&run, &["--rm".into(), "a b".into()], "g").unwrap();
             assert_eq!(commands.first, format!("{engine} run --name=g_server 'a b' {rest}"));
             assert_eq!(commands.after_kill.unwrap(), format!("{engine} start --attach g_server"));
@@ -90,14 +91,9 @@ mod tests {
 
     #[test]
     fn a_container_that_drill_could_not_restart_is_refused() {
-        for text in [
-            "cd db && docker run db",
-            "docker pull db; docker run db",
-            "docker compose up",
-            "nice podman run $PLAYDEAD_CONTAINER_OPTIONS db",
-        ] {
-            assert!(ContainerCommand::of_server(text).unwrap_err().is::<Usage>(), "{text}");
+        for text in ["docker run db; sleep 1", "docker compose up"] {
+            assert!(Containers::of_server(text).is_err_and(|error| error.is::<Usage>()), "{text}");
         }
-        assert!(ContainerCommand::of_server("redis-server --dir $PLAYDEAD_WORK").unwrap().is_none());
+        assert!(Containers::of_server("redis-server --dir $PLAYDEAD_WORK").unwrap().command.is_none());
     }
 }

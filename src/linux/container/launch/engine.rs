@@ -3,6 +3,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, ErrorKind, Write};
+use std::path::Path;
 use std::process::{Command, Output};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -56,8 +57,22 @@ impl LaunchEngine {
 
         let info = engine.read_info()?;
         engine.is_podman = info.get("host").is_some();
-        engine.cgroups = if engine.is_podman { podman_driver(&info["host"])? } else { docker_driver(&info)? };
+        engine.cgroups =
+            if engine.is_podman { podman_driver(&info["host"], &engine.user()?)? } else { docker_driver(&info)? };
         Ok(engine)
+    }
+
+    pub(super) fn roots_podman() -> Self {
+        Self { words: vec!["podman".into()], is_podman: true, ..Self::default() }
+    }
+
+    /// Whether playdead calls it as a user other than root and its own.
+    pub(super) fn has_other_user(&self) -> bool {
+        self.uid.is_some_and(|uid| uid != 0)
+    }
+
+    fn user(&self) -> Result<User> {
+        User::from_uid(self.uid.map_or(Uid::current(), Uid::from_raw))?.context("unknown user")
     }
 
     fn read_info(&self) -> Result<Value> {
@@ -104,9 +119,8 @@ impl LaunchEngine {
         if self.cgroups != CgroupDriver::UserSystemd {
             return Ok(Command::new("systemctl"));
         }
-        let user = User::from_uid(self.uid.map_or(Uid::current(), Uid::from_raw))?.context("unknown user")?;
         let mut command = self.as_its_user("systemctl")?;
-        command.arg("--user").env("XDG_RUNTIME_DIR", rootless::runtime_directory(&user));
+        command.arg("--user").env("XDG_RUNTIME_DIR", rootless::runtime_directory(&self.user()?));
         Ok(command)
     }
 
@@ -114,6 +128,14 @@ impl LaunchEngine {
     pub(super) fn run(&self, arguments: &[impl AsRef<OsStr>]) -> Result<String> {
         let failure = || format!("`{} {}` failed", self.words[0], arguments[0].as_ref().display());
         output_of(self.command()?.args(arguments)).with_context(failure)
+    }
+
+    /// The other users of a rootless container have IDs that only Podman's user namespace can use.
+    pub(crate) fn remove_directory(&self, directory: &Path) -> Result<()> {
+        if std::fs::remove_dir_all(directory).is_err() && directory.exists() {
+            self.run(&["unshare".as_ref(), "rm".as_ref(), "-rf".as_ref(), "--".as_ref(), directory.as_os_str()])?;
+        }
+        Ok(())
     }
 
     pub(super) fn import_empty_image(&self, name: &str) -> Result<()> {
@@ -151,12 +173,15 @@ fn docker_driver(info: &Value) -> Result<CgroupDriver, Missing> {
     Ok(if info["CgroupDriver"] == "systemd" { CgroupDriver::Systemd } else { CgroupDriver::Cgroupfs })
 }
 
-fn podman_driver(host: &Value) -> Result<CgroupDriver, Missing> {
+fn podman_driver(host: &Value, user: &User) -> Result<CgroupDriver, Missing> {
     if host["serviceIsRemote"] == true {
         return Err(Missing::new("drill cannot use a remote Podman; unset CONTAINER_HOST, or remove --remote"));
     }
     let is_rootless = host["security"]["rootless"] == true;
-    let has_systemd = host["cgroupManager"] == "systemd";
+    // Rootless Podman moves itself into a scope of the user's systemd, whatever its own cgroup manager.
+    let runtime = rootless::runtime_directory(user);
+    let has_user_systemd = is_rootless && runtime.join("bus").exists() && runtime.join("systemd/private").exists();
+    let has_systemd = host["cgroupManager"] == "systemd" || has_user_systemd;
     Ok(match (is_rootless, has_systemd) {
         (false, true) => CgroupDriver::Systemd,
         (false, false) => CgroupDriver::Cgroupfs,

@@ -12,9 +12,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
+use self::engine::CgroupDriver;
 pub(crate) use self::engine::{LaunchEngine, is_engine_daemon, is_engine_process, is_pointer_to_help};
 pub(crate) use self::network::Network;
 use crate::error::all_of;
+use crate::id::ProcessId;
+use crate::linux::process::{self, Stat};
 
 /// All containers of a group have this label.
 const GROUP_LABEL: &str = "playdead.drill";
@@ -43,6 +46,9 @@ impl ContainerGroup {
     /// Without a `network`, the containers use this host's.
     pub(crate) fn create(&self, network: Option<&Network>) -> Result<RunOptions> {
         let mut common = self.basic_options();
+        if self.engine.cgroups == CgroupDriver::UserSystemd {
+            common.push("--cgroup-manager=systemd".into());
+        }
         common.extend(self.join(network)?);
 
         // The traffic of the image's health check would count as the service's.
@@ -59,6 +65,24 @@ impl ContainerGroup {
 
     pub(crate) fn remove_service(&self) -> Result<()> {
         self.remove_labelled(SERVICE_LABEL)
+    }
+
+    /// Whether the process has the group's name among its arguments.
+    pub(crate) fn is_named_by(&self, pid: ProcessId) -> bool {
+        process::strings(pid, "cmdline").iter().any(|argument| argument.contains(&self.name))
+    }
+
+    /// Whether the process is a `sudo podman run` with the options for a user's Podman.
+    pub(crate) fn is_run_by_roots_podman(&self, pid: ProcessId) -> bool {
+        self.engine.is_podman
+            && self.engine.has_other_user()
+            && Stat::of(pid).is_some_and(|stat| stat.name == "podman")
+            && process::status(pid).is_some_and(|status| status.ruid == 0)
+            && self.is_named_by(pid)
+    }
+
+    pub(crate) fn remove_from_roots_podman(&self) -> Result<()> {
+        Self { engine: LaunchEngine::roots_podman(), name: self.name.clone() }.remove_labelled(SERVICE_LABEL)
     }
 
     /// Also undoes a [`create`](Self::create) that has stopped halfway.

@@ -18,8 +18,15 @@ use crate::linux::process::child::poll_until;
 
 /// The directories with `nsenter`, `sleep` and their libraries.
 const HOST_DIRECTORIES: [&str; 4] = ["/usr", "/bin", "/lib", "/lib64"];
-const HOLDER_OPTIONS: [&str; 5] =
-    ["--detach", "--network=none", "--cap-drop=ALL", "--cap-add=SYS_ADMIN", "--security-opt=apparmor=unconfined"];
+const HOLDER_OPTIONS: [&str; 6] = [
+    "--detach",
+    "--network=none",
+    "--cap-drop=ALL",
+    "--cap-add=SYS_ADMIN",
+    "--security-opt=apparmor=unconfined",
+    // SELinux would deny it the host's programs, whose labels must stay.
+    "--security-opt=label=disable",
+];
 const HOLDER_COMMAND: [&str; 4] = ["nsenter", "--net=/netns", "sleep", "infinity"];
 const ENTER_TIMEOUT: Duration = Duration::from_secs(30);
 

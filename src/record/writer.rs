@@ -155,14 +155,27 @@ impl Record {
 
     /// Saves the output of a step's command so far. Returns the name of the file.
     pub(crate) fn output(&self, step: &str, printed: &File) -> String {
-        let name = format!("output/{step}.txt");
+        let name = output_name(step);
         if let Some(saved) = self.copy(&name, printed, 0) {
-            let mut inner = self.lock();
-            if let Err(error) = inner.excerpts.add(step, &name, &saved) {
-                inner.keep(&Error::from(error).context(format!("cannot read {name}")));
-            }
+            self.add_excerpt(step, &name, &saved);
         }
         name
+    }
+
+    /// Like [`output`](Self::output), for output that is in memory.
+    pub(crate) fn output_text(&self, step: &str, printed: &str) -> String {
+        let name = output_name(step);
+        if let Some(saved) = self.put(&name, &mut Masked::new(printed.as_bytes())) {
+            self.add_excerpt(step, &name, &saved);
+        }
+        name
+    }
+
+    fn add_excerpt(&self, step: &str, name: &str, saved: &File) {
+        let mut inner = self.lock();
+        if let Err(error) = inner.excerpts.add(step, name, saved) {
+            inner.keep(&Error::from(error).context(format!("cannot read {name}")));
+        }
     }
 
     /// Saves the output of a step's command again, with the time of each line.
@@ -292,6 +305,10 @@ impl Inner {
         }
         written.context("cannot write events.jsonl")
     }
+}
+
+fn output_name(step: &str) -> String {
+    format!("output/{step}.txt")
 }
 
 /// A log that was truncated while its writer had it open begins with NUL bytes.

@@ -54,7 +54,7 @@ impl EtcdReport {
         shown.retain(|round| round.kind != BASELINE_KIND && !is_after_stop(round));
         let mut parts = sections(&shown, |round| indented(round.details(out)));
         if out.is_none() && shown.iter().any(|round| round.result == RoundResult::Failed) {
-            parts.push("to save the service's whole log, add --out DIR\n".into());
+            parts.push("to save the service's log, add --out DIR\n".into());
         }
         parts.extend(idle_advice(&shown));
         parts.extend(omission_advice(&shown));

@@ -83,7 +83,7 @@ impl ServerDrill {
     fn create_lab(&self, stage: &Stage, number: usize, step: &str) -> Result<ServerLab> {
         let setup = self.server.create_lab(self.options.clone(), &self.launch, 0, number)?;
         setup.work.create(stage.guard, &setup.privilege)?;
-        let log = Log::of_pair()?.for_copy("server")?;
+        let log = Log::of_pair().for_copy("server");
         let server = Server::prepare(&self.server, &setup, setup.work.value(), stage.guard, log)?;
         Ok(ServerLab { server, setup, first_step: step.to_owned() })
     }
@@ -92,7 +92,7 @@ impl ServerDrill {
 impl ServerLab {
     /// Saves the server's log, and the service's files in `directory` of the record.
     fn finish(self, stage: &Stage, directory: &str) {
-        stage.record.output(&format!("server-{}", self.first_step), &self.server.log().transcript);
+        stage.record.output_text(&format!("server-{}", self.first_step), &self.server.log().transcript());
         stage.keep_work_files(&self.setup, Some(directory));
         drop(self.server);
         self.setup.work.remove(stage.guard);
@@ -131,7 +131,7 @@ fn set_up(context: &RoundContext, server: &Server) -> Result<()> {
     context.record.add(Event::Phase { text: "running --setup".into() });
     let service = context.prepare_service(options)?;
     let mut client = context.create_client(options, options.judge, service, Vec::new())?;
-    client.log().transcript = server.log().transcript.try_clone()?;
+    client.log().share_transcript_of(&server.log());
     client.set_up(command, options.limits.timeout, context.cancel)
 }
 

@@ -107,7 +107,7 @@ impl Client {
             when_alone: None,
             requests: options.service.as_ref().map(|service| Requests::new(service, &launcher)).transpose()?,
             launcher,
-            log: Arc::new(Mutex::new(Log::new(start, judge, options.patterns.clone())?)),
+            log: Arc::new(Mutex::new(Log::new(start, judge, options.patterns.clone()))),
             start,
             last_poll: Duration::ZERO,
             next_start: Some(start),
@@ -129,18 +129,18 @@ impl Client {
     }
 
     /// Begins the log of another round, and returns the previous one. The client and a request command keep running.
-    pub(crate) fn start_new_log(&mut self) -> Result<Log> {
+    pub(crate) fn start_new_log(&mut self) -> Log {
         self.operation = None;
         let mut log = lock(&self.log);
         self.start = Instant::now();
         self.last_poll = Duration::ZERO;
-        let mut new = Log::new(self.start, log.judge, self.launcher.patterns.clone())?;
+        let mut new = Log::new(self.start, log.judge, self.launcher.patterns.clone());
         new.accepts_redirects = log.accepts_redirects;
         new.messages = Some(Messages::default());
         if let Some(requests) = &mut self.requests {
             requests.continue_in(&mut new);
         }
-        Ok(std::mem::replace(&mut log, new))
+        std::mem::replace(&mut log, new)
     }
 
     /// Sets the endpoints of the checks and request commands that start from now on.
@@ -204,7 +204,7 @@ impl Client {
             Some(Change::Restarted { ns, has_new_address }) => {
                 self.launcher.observer.replace_namespace(ns)?;
                 self.log().has_new_address |= has_new_address;
-                self.log().write("playdead", "the container has restarted");
+                self.log().mark("the container has restarted");
             }
             None => {}
         }

@@ -1,22 +1,18 @@
 //! Turns the lines, exits and responses of a client into its trace and transcript.
 
-use std::fs::File;
-use std::io::Write;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-
-use anyhow::{Context, Result};
 
 use super::messages::Messages;
 use super::resources::Resources;
+use super::transcript::Transcript;
 use crate::drill::evidence::{Activity, Observed, Trace};
 use crate::drill::options::{Class, Judge, Pattern, Patterns, Stream};
-use crate::linux::process::output::unnamed_file;
+use crate::linux::thread::lock;
 use crate::mask::mask;
 use crate::record::{cut, plain};
 
 const MAX_MESSAGE_CHARS: usize = 300;
-/// Limits the output that is saved for one round.
-const MAX_TRANSCRIPT_BYTES: usize = 4 << 20;
 
 /// What the client has done in this round.
 pub(crate) struct Log {
@@ -40,8 +36,7 @@ pub(crate) struct Log {
     pub(crate) messages: Option<Messages>,
     /// Empty without `--etcd`.
     pub(crate) resources: Resources,
-    pub(crate) transcript: File,
-    transcript_bytes: usize,
+    transcript: Arc<Mutex<Transcript>>,
     /// Starts the source of each line, if two copies share the transcript.
     prefix: String,
 }
@@ -79,8 +74,8 @@ impl Printed {
 }
 
 impl Log {
-    pub(super) fn new(start: Instant, judge: Option<Judge>, patterns: Patterns) -> Result<Self> {
-        Ok(Self {
+    pub(super) fn new(start: Instant, judge: Option<Judge>, patterns: Patterns) -> Self {
+        Self {
             start,
             judge,
             patterns,
@@ -94,26 +89,25 @@ impl Log {
             missed_error: None,
             messages: None,
             resources: Resources::default(),
-            transcript: unnamed_file().context("cannot create a temporary file for the client's output")?,
-            transcript_bytes: 0,
+            transcript: Arc::new(Mutex::new(Transcript::new())),
             prefix: String::new(),
-        })
+        }
     }
 
     /// The log of a round with two copies. It judges no lines.
-    pub(crate) fn of_pair() -> Result<Self> {
+    pub(crate) fn of_pair() -> Self {
         Self::new(Instant::now(), Some(Judge::Requests), Patterns::default())
     }
 
     /// A log that shares the start and the transcript of this one.
-    pub(crate) fn for_copy(&self, name: &str) -> Result<Self> {
-        Ok(Self {
+    pub(crate) fn for_copy(&self, name: &str) -> Self {
+        Self {
             start: self.start,
             messages: Some(Messages::default()),
-            transcript: self.transcript.try_clone()?,
+            transcript: Arc::clone(&self.transcript),
             prefix: format!("{name} "),
-            ..Self::of_pair()?
-        })
+            ..Self::of_pair()
+        }
     }
 
     pub(super) fn forget_observations(&mut self) {
@@ -145,7 +139,7 @@ impl Log {
     }
 
     pub(crate) fn add_exit(&mut self, at: Duration, code: u8, printed: &Printed) {
-        self.write("exit", &format!("code {code}"));
+        lock(&self.transcript).add_exit(self.start.elapsed(), &self.source("exit"), &format!("code {code}"));
         if self.judge.is_none() {
             self.judge = Some(Judge::ExitCode);
             self.trace.clear_events();
@@ -182,14 +176,26 @@ impl Log {
         self.last_success.as_deref().map(message)
     }
 
-    /// Adds a line to the transcript. The verdict does not depend on it, so errors are ignored.
-    pub(crate) fn write(&mut self, source: &str, text: &str) {
-        if self.transcript_bytes <= MAX_TRANSCRIPT_BYTES {
-            let line = format!("{:8.3} {}{source}: {text}\n", self.start.elapsed().as_secs_f64(), self.prefix);
-            self.transcript_bytes += line.len();
-            let end = if self.transcript_bytes > MAX_TRANSCRIPT_BYTES { "[further output omitted]\n" } else { "" };
-            let _ = self.transcript.write_all((line + end).as_bytes());
-        }
+    /// Adds a line to the transcript.
+    pub(crate) fn write(&self, source: &str, text: &str) {
+        lock(&self.transcript).add(self.start.elapsed(), &self.source(source), text);
+    }
+
+    /// Adds a step of drill to the transcript, which keeps the lines around it.
+    pub(crate) fn mark(&self, text: &str) {
+        lock(&self.transcript).add_mark(self.start.elapsed(), &self.source("playdead"), text);
+    }
+
+    fn source(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
+    }
+
+    pub(crate) fn share_transcript_of(&mut self, other: &Self) {
+        self.transcript = Arc::clone(&other.transcript);
+    }
+
+    pub(crate) fn transcript(&self) -> String {
+        lock(&self.transcript).to_string()
     }
 }
 

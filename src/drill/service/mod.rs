@@ -19,6 +19,7 @@ mod running;
 mod server;
 mod setup;
 mod tls_variables;
+mod transcript;
 mod watched;
 
 pub(super) use self::checks::Check;

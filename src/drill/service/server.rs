@@ -180,7 +180,7 @@ impl Server {
 
     /// Returns at once. [`poll`](Self::poll) finds out when it is up.
     pub(crate) fn start(&mut self) -> Result<()> {
-        self.log().write("playdead", "starting");
+        self.log().mark("starting");
         let started = self.service.start(&mut self.launcher, &self.log)?;
         self.state = State::Starting { deadline: started + self.timeout(), is_listening: false };
         Ok(())
@@ -216,14 +216,14 @@ impl Server {
              begin --server with `docker run` or `podman run`"
         );
 
-        self.log().write("playdead", "killed");
+        self.log().mark("killed");
         self.state = State::Down;
         self.earlier_ports = std::mem::take(&mut self.listeners).into_values().collect();
         Ok(())
     }
 
     pub(crate) fn set_frozen(&mut self, is_frozen: bool) -> Result<()> {
-        self.log().write("playdead", if is_frozen { "frozen" } else { "resumed" });
+        self.log().mark(if is_frozen { "frozen" } else { "resumed" });
         if is_frozen { freeze(&self.id, &mut self.launcher) } else { self.id.cgroups().set_frozen(false) }
     }
 
@@ -250,8 +250,7 @@ impl Server {
         if is_listening && !listeners.is_empty() && self.poll_ready(was_listening)? {
             self.listeners = listeners;
             self.state = State::Up;
-            self.log()
-                .write("playdead", &format!("up at {}", joined(self.endpoints().iter().map(|peer| &peer.text), ", ")));
+            self.log().mark(&format!("up at {}", joined(self.endpoints().iter().map(|peer| &peer.text), ", ")));
             return Ok(());
         }
 

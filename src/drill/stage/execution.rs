@@ -159,7 +159,7 @@ impl<'a> Execution<'a> {
     }
 
     pub(crate) fn phase(&self, text: &str) {
-        self.client.log().write("playdead", text);
+        self.client.log().mark(text);
         self.context.record.add(Event::Phase { text: text.to_owned() });
     }
 
@@ -170,7 +170,7 @@ impl<'a> Execution<'a> {
         let ms = |at| record.ms(log.start + at);
         let spans = |of_errors| trace.spans(of_errors, TIMELINE_GAP).into_iter().map(|span| span.map(ms)).collect();
         let marks = self.marks.iter().map(|&(at, text)| Mark { ms: ms(at), text }).collect();
-        let output = record.output(step, &log.transcript);
+        let output = record.output_text(step, &log.transcript());
         record.add(Event::Client {
             begin_ms: ms(Duration::ZERO),
             successes: spans(false),

@@ -1,3 +1,3 @@
 //! `playdead drill`.
 
-testkit::shell_modules!(accept, evidence, failover, forward, lifecycle, pauses, services, verdicts);
+testkit::shell_modules!(accept, evidence, failover, forward, lifecycle, pauses, record, services, verdicts);

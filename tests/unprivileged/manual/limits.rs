@@ -33,7 +33,7 @@ const ROWS: &[(&str, &[&str])] = &[
     ("HTTP health", &["cluster/check/http_client.rs MAX_REDIRECTS", "cluster/check/http_client.rs MAX_BODY_BYTES"]),
     ("junit.xml", &["record/excerpts.rs MAX_EXCERPT_BYTES", "record/excerpts.rs MAX_TOTAL_BYTES"]),
     ("work/", &["recorded_run/work_files.rs MAX_FILES", "recorded_run/work_files.rs MAX_BYTES"]),
-    ("drill's client", &["drill/service/output.rs MAX_LINE_BYTES", "drill/service/log.rs MAX_TRANSCRIPT_BYTES"]),
+    ("drill's client", &["drill/service/output.rs MAX_LINE_BYTES", "drill/service/transcript.rs MAX_TRANSCRIPT_BYTES"]),
     ("is a pipe", &["linux/file.rs PIPE_TIMEOUT"]),
     ("Waiting for a leader", &["cluster/health/role.rs ELECTION_TIMEOUT"]),
     ("readiness check", &["scenario/steps/restart.rs READY_CHECK_TIMEOUT"]),

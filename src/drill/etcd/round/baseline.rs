@@ -88,7 +88,7 @@ impl State<'_> {
         if !self.etcd.is_private() && execution.options.command.is_some() {
             self.count_foreign_watches(execution.context.cancel)?;
         }
-        execution.client.start_new_log()?;
+        execution.client.start_new_log();
 
         execution.phase(if execution.options.command.is_some() { "starting the service" } else { "sending requests" });
         let length = BASELINE.min(execution.options.down);
@@ -99,7 +99,7 @@ impl State<'_> {
                 result => break result?,
             }
             execution.phase("the service had an error; starting the round again");
-            execution.client.start_new_log()?;
+            execution.client.start_new_log();
         };
         execution.client.log().accepts_redirects = baseline.has_redirects;
         execution.client.log().judge = Some(baseline.judge);

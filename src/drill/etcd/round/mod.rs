@@ -271,7 +271,7 @@ impl Turn<'_, '_> {
         let turns = self.state.turns.clone();
         for _ in 0..MAX_ATTEMPTS {
             self.execution.marks.clear();
-            let old = self.execution.client.start_new_log()?;
+            let old = self.execution.client.start_new_log();
             self.state.usage.remember(self.state.etcd, &old);
             let result = if self.plan.is_series() { self.run_series() } else { self.attempt() };
             match result {

@@ -29,7 +29,7 @@ impl<'a> LabCoordinator<'a> {
             Self::Etcd(etcd) => Ok(RunningCoordinator::Etcd(etcd)),
             Self::Server(options) => {
                 let shared = context.setup.work_of(SHARED_SUBDIRECTORY);
-                let log = round_log.for_copy("server")?;
+                let log = round_log.for_copy("server");
                 Ok(RunningCoordinator::Server(Box::new(Server::prepare(
                     options,
                     context.setup,

@@ -73,7 +73,7 @@ impl ServiceCopy {
                 launcher: launcher_on(context, host, service.container_options.clone())?,
                 service,
                 id,
-                log: Arc::new(Mutex::new(round_log.for_copy(&host.name)?)),
+                log: Arc::new(Mutex::new(round_log.for_copy(&host.name))),
                 connected: None,
                 answers: None,
                 next_sample: Instant::now(),

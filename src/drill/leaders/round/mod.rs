@@ -62,7 +62,7 @@ pub(super) fn run(
     tested: &TestedMembers,
     context: &RoundContext,
 ) -> Result<RoundReport> {
-    let log = Log::of_pair()?;
+    let log = Log::of_pair();
 
     let mut recording = PairRecording {
         failure: plan,
@@ -118,7 +118,7 @@ pub(super) fn run(
 
 impl PairRound<'_> {
     fn phase(&mut self, text: &str) {
-        self.log.write("playdead", text);
+        self.log.mark(text);
         self.context.record.add(Event::Phase { text: text.to_owned() });
     }
 
@@ -139,7 +139,7 @@ impl PairRound<'_> {
             copies.push(CopySpans { name: copy.name.clone(), leads: self.in_record_time(&copy.leading_spans()) });
         }
 
-        let output = record.output(step, &self.log.transcript);
+        let output = record.output_text(step, &self.log.transcript());
         record.add(Event::Client {
             begin_ms: record.ms(self.log.start),
             successes: Vec::new(),

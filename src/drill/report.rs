@@ -70,14 +70,13 @@ impl Reporter {
         document
     }
 
-    /// The report for the terminal.
-    pub(crate) fn text(&self, events: &[Stamped], outcome: RunResult) -> String {
+    /// The report for the terminal. `location` ends its last line.
+    pub(crate) fn text(&self, events: &[Stamped], outcome: RunResult, location: &str) -> String {
         let rounds = rounds(events);
         let verdict = self.verdict(&rounds, outcome);
-        let record = self.out.as_ref().map(|directory| format!("; record saved in {}", directory.display()));
 
         let mut sections = self.report.sections(&rounds, self.out.as_deref());
-        sections.push(format!("drill: {verdict} [{:.1} s]{}\n", took_ms(events) / 1e3, record.unwrap_or_default()));
+        sections.push(format!("drill: {verdict} [{:.1} s]{location}\n", took_ms(events) / 1e3));
         sections.join("\n")
     }
 

@@ -29,4 +29,4 @@ pub(crate) use round_text::INSIDE_RECORD;
 pub(crate) use story::{DrillReport, background_failure, step_order};
 pub(crate) use timed_output::OutputSample;
 pub(crate) use timeline::{truncate, wrapped};
-pub(crate) use writer::Record;
+pub(crate) use writer::{Record, describe_location};

@@ -16,6 +16,7 @@ use super::plain::{json, plain};
 use super::story::{DrillReport, Story};
 use super::timed_output::{OutputSample, timed_lines};
 use super::{junit, summary, timeline};
+use crate::linux::process::output::check_free_space;
 use crate::linux::thread::lock;
 use crate::mask::Masked;
 
@@ -158,6 +159,9 @@ impl Record {
         let name = output_name(step);
         if let Some(saved) = self.copy(&name, printed, 0) {
             self.add_excerpt(step, &name, &saved);
+            if let Err(error) = check_free_space() {
+                self.lock().keep(&Error::from(error).context("cannot capture the output of commands in $TMPDIR"));
+            }
         }
         name
     }
@@ -305,6 +309,13 @@ impl Inner {
         }
         written.context("cannot write events.jsonl")
     }
+}
+
+/// Ends the verdict line of a run. `written` is the result of [`Record::finish`].
+pub(crate) fn describe_location(directory: Option<&Path>, written: &Result<()>) -> String {
+    let Some(directory) = directory else { return String::new() };
+    let state = if written.is_ok() { "record saved" } else { "incomplete record" };
+    format!("; {state} in {}", directory.display())
 }
 
 fn output_name(step: &str) -> String {

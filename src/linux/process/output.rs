@@ -1,7 +1,7 @@
 //! Captures the output of a program in a file, and searches such files in bounded memory.
 
 use std::fs::{File, Permissions};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, PermissionsExt};
 
 use memchr::{memmem, memrchr};
@@ -17,6 +17,11 @@ pub(crate) fn unnamed_file() -> io::Result<File> {
     // A program that runs as another user must be able to open `/dev/stderr`.
     file.set_permissions(Permissions::from_mode(0o666))?;
     Ok(file)
+}
+
+/// Fails if a program could not write to an [`unnamed_file`] now. Only the program sees the errors of its writes.
+pub(crate) fn check_free_space() -> io::Result<()> {
+    tempfile::tempfile()?.write_all(b"\n")
 }
 
 /// Whether the file contains `text`. Ignores what is appended during the search.
@@ -71,8 +76,6 @@ pub(crate) fn read(file: &File, start: u64, end: u64) -> io::Result<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write;
-
     use super::*;
 
     const BLOCK: usize = 1 << 16;

@@ -13,3 +13,20 @@ test_the_log_of_a_chatty_client_has_the_fault_and_the_heal() {
   says 'lines omitted]' 'playdead: the fault is active' refused 'playdead: healed'
   grep -q 'noise 0*1$' record/output/2.txt
 }
+
+# tier: slow
+test_a_full_disk_loses_no_output_unless_the_report_says_so() {
+  mkdir /run/full
+  mount -t tmpfs -o size=4k tmpfs /run/full
+  not cp /dev/zero /run/full/filler
+  drill_to() {
+    TMPDIR=/run/full playdead drill 10.0.0.1:7000 --down 2s --settle 300ms --kinds dead-process --out "$1" -- client 10.0.0.1
+  }
+  ends 0 drill_to record
+  says 'record saved in record'
+  grep -q 'stderr: .*refused' record/output/2.txt
+
+  ends 1 drill_to /run/full/record
+  says 'incomplete record in /run/full/record' 'No space left'
+  umount /run/full
+}

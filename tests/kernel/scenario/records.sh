@@ -189,3 +189,12 @@ test_a_fault_without_a_target_is_injected_on_its_peers() {
   ends 2 record 'fault = "dead-host m2"'
   says 'unknown node "m2"; nodes: n1, n2'
 }
+
+test_output_that_a_full_tmpdir_has_lost_makes_the_record_incomplete() {
+  mkdir /run/full
+  mount -t tmpfs -o size=4k tmpfs /run/full
+  not cp /dev/zero /run/full/filler
+  TMPDIR=/run/full ends 1 record 'run.command = "echo lost; true"'
+  says 'incomplete record in o' '$TMPDIR: No space left'
+  umount /run/full
+}

@@ -70,7 +70,8 @@ fn run_and_report(drill: Drill, args: &DrillArgs, cancel: &CancelToken, json: bo
     if json {
         out::print_json(&reporter.document(&record.events(), &ended))?;
     } else {
-        out::print_verdicts(false, &reporter.text(&record.events(), ended.outcome))?;
+        let location = record::describe_location(args.out.as_deref(), &written);
+        out::print_verdicts(false, &reporter.text(&record.events(), ended.outcome, &location))?;
     }
     ended.error.map_or(written, Err)?;
     Ok(if ended.outcome == RunResult::Passed { ExitCode::SUCCESS } else { ExitCode::from(3) })

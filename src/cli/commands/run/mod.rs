@@ -27,7 +27,7 @@ use crate::linux::process::privilege::{Privilege, sudo_user};
 use crate::linux::process::signals::{Signals, is_terminating};
 use crate::linux::thread::start;
 use crate::mask::mask;
-use crate::record::{Event, FORMAT, Record, RunResult, Stamped};
+use crate::record::{Event, FORMAT, Record, RunResult, Stamped, describe_location};
 use crate::recorded_run::{DryRun, Ended};
 use crate::render;
 use crate::scenario::{self, ScenarioContext, Storm};
@@ -108,7 +108,7 @@ fn run_plan(
     let ended = scenario::run(&context, &record, args.pcap, &cancel_on_signals()?)?;
     let written = record.finish();
     let events = record.events();
-    let report = report(&context, args.out.as_deref(), &ended, &events, json);
+    let report = report(&context, args.out.as_deref(), &written, &ended, &events, json);
     if json {
         out::print_beside(has_command, &report)?;
     } else {
@@ -154,7 +154,14 @@ pub(super) fn cancel_on_signals() -> Result<CancelToken> {
 }
 
 /// Renders the final result: the failures and a verdict line, or a JSON document.
-fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: &[Stamped], json: bool) -> String {
+fn report(
+    context: &ScenarioContext,
+    out: Option<&Path>,
+    written: &Result<()>,
+    ended: &Ended,
+    events: &[Stamped],
+    json: bool,
+) -> String {
     let took = events.last().map_or(0.0, |last| last.ms);
     let name = &context.name;
     let seed = context.plan.seed;
@@ -181,7 +188,7 @@ fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: 
         }
         return render::json(&document);
     }
-    let record = out.map_or(String::new(), |directory| format!("; record saved in {}", directory.display()));
+    let record = describe_location(out, written);
     let failed = failed.iter().map(|failed| format!("FAILED {failed}"));
     let verdict = format!("{name}: {} [{:.1} s, seed {seed}]{record}\n", ended.outcome.text(), took / 1e3);
     let mut lines: Vec<_> = failed.collect();

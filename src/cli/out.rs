@@ -15,7 +15,7 @@ use nix::sys::termios::{OutputFlags, tcgetattr};
 
 use super::colour;
 use crate::error::all_of;
-use crate::record::{self, plain};
+use crate::record::{self, printable};
 use crate::render::{self, Rendered};
 
 /// Prints to stdout. Ignores a broken pipe (`| head`), but fails on other errors such as a full disk.
@@ -28,7 +28,7 @@ pub(super) fn print_beside(command: bool, text: &str) -> Result<()> {
     if !command {
         return print(text);
     }
-    written(write(io::stderr().lock(), &plain(text))).map(drop)
+    written(write(io::stderr().lock(), &printable(text))).map(drop)
 }
 
 /// Like [`print_beside`], for text with verdicts to colour. Not for JSON.
@@ -40,11 +40,11 @@ pub(super) fn print_verdicts(command: bool, text: &str) -> Result<()> {
 
 /// Like [`print`], but returns false if the reader has closed the pipe.
 pub(super) fn print_while_read(text: &str) -> Result<bool> {
-    written(write(io::stdout().lock(), &plain(text)))
+    written(write(io::stdout().lock(), &printable(text)))
 }
 
 fn write_verdicts(stream: impl RawStream + AsFd, text: &str) -> io::Result<()> {
-    let mut text = plain(text);
+    let mut text = printable(text);
     if colour::is_wanted(&stream) {
         text = colour::paint(&text);
     }

@@ -12,6 +12,7 @@ mod junit;
 mod markdown;
 pub(crate) mod outcome;
 mod plain;
+mod printable;
 mod round;
 mod round_text;
 mod story;
@@ -22,6 +23,7 @@ mod writer;
 
 pub(crate) use event::{CopySpans, Event, FORMAT, HealthEvidence, Mark, MemberState, Observed, RunResult, Stamped};
 pub(crate) use plain::{cut, json, line, plain};
+pub(crate) use printable::printable;
 pub(crate) use round::{
     CopyReport, EtcdRound, EvidenceKind, MemberRoles, PairReport, RoundReport, RoundResult, StuckConnection,
 };

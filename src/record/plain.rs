@@ -53,10 +53,11 @@ pub(crate) fn cut(text: &str, most: usize) -> String {
 }
 
 /// Escapes the control characters that JSON allows unescaped: DEL and the C1 set, which can start a terminal sequence.
-/// They can occur only inside strings.
+/// Also escapes `##[`, which [`printable`](super::printable()) would make invalid. All can occur only inside strings.
 pub(crate) fn json(document: &str) -> String {
+    let document = document.replace("##[", r"##\u005b");
     let shown = |c: char| if c.is_control() { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
-    if document.contains(char::is_control) { document.chars().map(shown).collect() } else { document.to_owned() }
+    if document.contains(char::is_control) { document.chars().map(shown).collect() } else { document }
 }
 
 #[cfg(test)]
@@ -90,9 +91,9 @@ mod tests {
 
     #[test]
     fn a_document_stays_what_it_was_for_a_reader_of_json() {
-        let document = serde_json::json!({ "a": "\u{1b}[31m\u{7f}\u{9b}31m\u{e9}\n" });
+        let document = serde_json::json!({ "a": "\u{1b}[31m\u{7f}\u{9b}31m\u{e9}\n\\##[error]" });
         let text = json(&document.to_string());
-        assert!(!text.contains(char::is_control), "{text:?}");
+        assert!(!text.contains(char::is_control) && !text.contains("##["), "{text:?}");
         assert_eq!(serde_json::from_str::<serde_json::Value>(&text).unwrap(), document);
     }
 

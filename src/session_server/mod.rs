@@ -89,7 +89,7 @@ pub(crate) fn run(
 
     let problems = if session.has_controller { Vec::new() } else { session.faults.judge_remaining(session.is_strict) };
     for problem in &problems {
-        let _ = writeln!(std::io::stderr(), "playdead: {}", record::line(problem));
+        let _ = writeln!(std::io::stderr(), "playdead: {}", record::printable(&record::line(problem)));
     }
     Ok(if problems.is_empty() { ExitCode::SUCCESS } else { 3.into() })
 }

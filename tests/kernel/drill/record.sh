@@ -30,3 +30,10 @@ test_a_full_disk_loses_no_output_unless_the_report_says_so() {
   says 'incomplete record in /run/full/record' 'No space left'
   umount /run/full
 }
+
+test_the_output_of_a_client_is_not_printed_as_a_workflow_command() {
+  drill 1 -- sh -c 'echo "##[error]x" >&2; exit 7'
+  says 'code 7: ##\[error]x'
+  holds '.failed[0] | contains("code 7: ##[error]x")'
+  not grep -F '##[' drill.json drill.log
+}

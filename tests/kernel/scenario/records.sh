@@ -198,3 +198,9 @@ test_output_that_a_full_tmpdir_has_lost_makes_the_record_incomplete() {
   says 'incomplete record in o' '$TMPDIR: No space left'
   umount /run/full
 }
+
+test_no_line_of_the_report_is_a_workflow_command() {
+  printf '%s\n' 'steps = [{ sleep = "0s" }]' >'::stop-commands::x ##[error].toml'
+  ends 0 playdead run ./::stop* --nodes nodes.toml
+  says '\::stop-commands::x ##\[error]: passed'
+}

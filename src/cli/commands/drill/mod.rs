@@ -107,7 +107,7 @@ fn progress(mut etcd: Option<EtcdProgress>) -> impl FnMut(&Stamped) + Send {
             Event::Phase { text } if bar.is_hidden() => out::error(&format!("{round}: {text}")),
             Event::Phase { text } => {
                 bar.reset_elapsed();
-                bar.set_message(record::line(&format!("{round}: {text}")));
+                bar.set_message(record::printable(&record::line(&format!("{round}: {text}"))));
             }
             Event::Round(report) if is_after_stop(report) => {}
             Event::Round(report) => {

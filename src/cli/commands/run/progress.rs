@@ -5,7 +5,7 @@ use std::time::Duration;
 use indicatif::ProgressBar;
 
 use crate::cli::{logging, out};
-use crate::record::{Event, Stamped, plain};
+use crate::record::{Event, Stamped, printable};
 use crate::scenario::ScenarioContext;
 
 /// Returns an event handler that prints each finished step (except with `json`) and, on a terminal, shows a spinner for
@@ -24,7 +24,7 @@ pub(super) fn printer(context: &ScenarioContext, has_command: bool, json: bool) 
         match event {
             Event::Begin { text: description, .. } => {
                 text.clone_from(description);
-                bar.set_message(plain(&format!("step {id} of {count}: {text}")));
+                bar.set_message(printable(&format!("step {id} of {count}: {text}")));
             }
             Event::End { took_ms, failed } if !json => {
                 bar.set_message("waiting for the next step");

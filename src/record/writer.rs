@@ -3,7 +3,9 @@
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, anyhow};
@@ -17,10 +19,10 @@ use super::story::{DrillReport, Story};
 use super::timed_output::{OutputSample, timed_lines};
 use super::{junit, summary, timeline};
 use crate::linux::process::output::check_free_space;
-use crate::linux::thread::lock;
+use crate::linux::thread::{lock, start};
 use crate::mask::Masked;
 
-/// Minimum interval between updates of the views during a run.
+/// Minimum interval between updates of the views in the background.
 const BETWEEN_VIEWS: Duration = Duration::from_secs(1);
 
 /// How much of a file is searched for a NUL byte, as in Git.
@@ -40,14 +42,15 @@ pub(crate) struct Record {
 struct Shared {
     folder: Option<Folder>,
     inner: Mutex<Inner>,
-    /// Keeps threads from replacing a view at the same time.
-    writing_views: Mutex<()>,
+    /// The number of events that the views show. It is locked while they are written.
+    shown_events: Mutex<usize>,
+    /// Asks the background thread to show this many events.
+    view_requests: Sender<usize>,
     drill_reporter: OnceLock<DrillReporter>,
 }
 
 struct Inner {
     zero: Option<Instant>,
-    next_views: Option<Instant>,
     /// The step that new events belong to.
     step: Option<String>,
     lines: Option<File>,
@@ -72,7 +75,6 @@ impl Record {
         let lines = folder.as_ref().map(|folder| folder.create("events.jsonl")).transpose()?;
         let inner = Inner {
             zero: None,
-            next_views: None,
             step: None,
             lines,
             events: Vec::new(),
@@ -80,15 +82,20 @@ impl Record {
             failed: Vec::new(),
             listener: Box::new(listener),
         };
-        Ok(Self {
-            shared: Arc::new(Shared {
-                folder,
-                inner: Mutex::new(inner),
-                writing_views: Mutex::default(),
-                drill_reporter: OnceLock::new(),
-            }),
-            step: None,
-        })
+        let (view_requests, requests) = channel();
+        let shared = Arc::new(Shared {
+            folder,
+            inner: Mutex::new(inner),
+            shown_events: Mutex::default(),
+            view_requests,
+            drill_reporter: OnceLock::new(),
+        });
+
+        if directory.is_some() {
+            let shared = Arc::downgrade(&shared);
+            start(move || update_views_in_background(&shared, &requests))?;
+        }
+        Ok(Self { shared, step: None })
     }
 
     /// Empties the directory for another record. Call this after [`finish`](Self::finish).
@@ -120,16 +127,13 @@ impl Record {
         ms_since(self.lock().zero, then)
     }
 
-    /// Assigns the events [added](Self::add) from now on to this step, or with `None` to the whole scenario. Updates
-    /// the views if that is due.
+    /// Assigns the events [added](Self::add) from now on to this step, or with `None` to the whole scenario. The views
+    /// get the earlier events in the background, because steps can be many and must start on time.
     pub(crate) fn set_step(&self, id: Option<&str>) {
         let mut inner = self.lock();
         inner.step = id.map(str::to_owned);
-        let is_time = inner.next_views.is_none_or(|next| Instant::now() >= next);
-        drop(inner);
-        if is_time {
-            self.make_views();
-        }
+        // Without a directory, there is no receiver.
+        let _ = self.shared.view_requests.send(inner.events.len());
     }
 
     /// Adds an event. It has been written, but not synced, when this returns.
@@ -248,18 +252,26 @@ impl Record {
     /// # Errors
     /// Reports every write that has failed during the run.
     pub(crate) fn finish(&self) -> Result<()> {
-        self.make_views();
+        self.update_views();
         let failed = self.lock().failed.join("; ");
         if failed.is_empty() { Ok(()) } else { Err(anyhow!("the record is incomplete: {failed}")) }
     }
 
-    fn make_views(&self) {
-        let _writing = lock(&self.shared.writing_views);
-        if !self.is_saved() {
+    /// Writes the views before it returns, so that they have all events so far even if the process is killed.
+    pub(crate) fn update_views(&self) {
+        let count = self.lock().events.len();
+        self.write_views(count);
+    }
+
+    /// Shows the first `count` events, unless the views already have them.
+    fn write_views(&self, count: usize) {
+        let mut shown = lock(&self.shared.shown_events);
+        if !self.is_saved() || count <= *shown {
             return;
         }
-        let start = Instant::now();
-        let events = self.events();
+        *shown = count;
+
+        let events = self.lock().events[..count].to_vec();
         let outputs = self.lock().excerpts.by_step.clone();
         let mut story = Story::new(&events);
         if let Some(reporter) = self.shared.drill_reporter.get() {
@@ -271,8 +283,21 @@ impl Record {
         }
         self.put("summary.md", &mut plain(&summary::summary(&story)).as_bytes());
         self.put("timeline.svg", &mut plain(&timeline::svg(&story)).as_bytes());
+    }
+}
+
+/// Serves the requests of [`Record::set_step`], until the record is dropped.
+fn update_views_in_background(shared: &Weak<Shared>, requests: &Receiver<usize>) {
+    let mut pause = BETWEEN_VIEWS;
+    loop {
+        sleep(pause);
+        let Ok(first) = requests.recv() else { return };
+        let Some(shared) = shared.upgrade() else { return };
+
+        let begun = Instant::now();
+        Record { shared, step: None }.write_views(requests.try_iter().last().unwrap_or(first));
         // Large records take long to render, so limit the share of time that this uses.
-        self.lock().next_views = Some(Instant::now() + BETWEEN_VIEWS.max(start.elapsed() * 20));
+        pause = BETWEEN_VIEWS.max(begun.elapsed() * 20);
     }
 }
 

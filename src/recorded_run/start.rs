@@ -23,7 +23,7 @@ pub(crate) fn begin(record: &Record, header: Header) -> Result<Guard> {
     let Header { name, about, seed, replay, nodes, plan } = header;
     record.add(Event::Start { format: FORMAT.into(), scenario: name, about, seed, replay, nodes, plan });
     // Writes a first junit.xml, which reports an error until the run has finished.
-    record.set_step(None);
+    record.update_views();
 
     Guard::start()
 }

@@ -101,8 +101,7 @@ fn record_step(
 
     let failed = Failure::describe(&result, stage.cancel);
     context.record.add(Event::End { took_ms: start.elapsed().as_secs_f64() * 1e3, failed: failed.clone() });
-    // This updates the record's views.
-    stage.record.set_step(None);
+    stage.record.update_views();
 
     let failed = failed.map(|reason| format!("step {}, {}: {reason}", step.id, step.title));
     let error = result.err().and_then(Failure::into_error);

@@ -37,3 +37,16 @@ test_the_output_of_a_client_is_not_printed_as_a_workflow_command() {
   holds '.failed[0] | contains("code 7: ##[error]x")'
   not grep -F '##[' drill.json drill.log
 }
+
+# tier: slow
+test_junit_has_the_rounds_that_ended_together_before_sigkill() {
+  "$PLAYDEAD" drill 10.0.0.1:7000 --down 2s --settle 300ms --kinds dead-process,dead-host,hung-process,forgotten \
+    --jobs 2 --out record -- client 10.0.0.1 --timeout 0.7 &
+  # With two jobs, the last round begins after the baseline and two other rounds have ended.
+  eventually jq -se 'any(.event == "begin" and .step == "5")' record/events.jsonl
+  kill -KILL $!
+  eventually is_clean $!
+  python3 -c 'from xml.etree.ElementTree import parse
+cases = parse("record/junit.xml").iter("testcase")
+assert sum(case.find("error") is None and case.find("skipped") is None for case in cases) >= 3'
+}

@@ -204,3 +204,12 @@ test_no_line_of_the_report_is_a_workflow_command() {
   ends 0 playdead run ./::stop* --nodes nodes.toml
   says '\::stop-commands::x ##\[error]: passed'
 }
+
+test_junit_gets_the_steps_that_have_ended_while_a_long_one_runs() {
+  echo 'steps = [{ run.command = "echo first" }, { run.command = "echo second" }, { sleep = "1h" }]' >s.toml
+  "$PLAYDEAD" run s.toml --nodes nodes.toml --out o &
+  eventually grep -q '^second$' o/junit.xml
+  kill -KILL $!
+  wait $! || [ $? = 137 ]
+  grep -q 'the run did not finish' o/junit.xml
+}

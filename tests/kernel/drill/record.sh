@@ -7,7 +7,7 @@ source "$TESTS/kernel/drill/helpers.sh"
 # tier: slow
 test_the_log_of_a_chatty_client_has_the_fault_and_the_heal() {
   # The flood ends before the client starts.
-  drill 0 --down 2s --kinds dead-process --ok '^ok' --error refused --out record -- \
+  drill 0 --down 2s --timeout 2m --kinds dead-process --ok '^ok' --error refused --out record -- \
     sh -c 'seq -f "noise %01000.0f" 6000; exec client 10.0.0.1'
   ends 0 grep -v 'noise 0\{100\}' record/output/2.txt
   says 'lines omitted]' 'playdead: the fault is active' refused 'playdead: healed'

@@ -242,9 +242,9 @@ pub(crate) struct DrillArgs {
     pub(crate) when_alone: Option<String>,
     /// Engine of a start script's image.
     ///
-    /// A script starts an image with `exec docker run $PLAYDEAD_CONTAINER_OPTIONS IMAGE`, without quotes. drill finds
-    /// the engine by reading COMMAND and the script that it names. Use this option if the call is elsewhere, such as in
-    /// a Makefile or a second script.
+    /// drill adds its options to each `docker run` or `podman run` that COMMAND calls through the PATH, and starts
+    /// again at the first. Name the engine to skip that restart and leave the other engine alone. With none, drill
+    /// leaves all calls alone.
     ///
     /// This option applies to the service, not to --server.
     #[arg(long, value_enum, ignore_case = true, requires = "command", help_heading = SERVER, hide_short_help = true)]

@@ -32,30 +32,27 @@ fn check_with(lab: &str, access: &Access, timeout: Duration) -> Result<Snapshot>
 /// Waits until a new lab is healthy or `cancelled` is set, and returns the time since its start. After an error the lab
 /// stays, so that its logs can be read.
 pub(crate) fn wait_for_lab(lab: &str, made: &Made, cancelled: &AtomicBool) -> Result<Duration> {
-    wait_for_lab_with(lab, &Access::default(), made, cancelled)
+    let healthy = wait_for_members(lab, &Access::default(), made, || cancelled.load(Ordering::Relaxed));
+    healthy.with_context(|| {
+        let logs = lab::log_directory(lab);
+        let down = format!("{} lab down --lab {lab}", remedy::playdead_command());
+        format!("lab {lab:?} was created but is not healthy (see the logs in {}, and run `{down}`)", logs.display())
+    })?;
+    Ok(made.start.elapsed())
 }
 
-/// Like [`wait_for_lab`], for members that may require TLS.
-pub(crate) fn wait_for_lab_with(lab: &str, access: &Access, made: &Made, cancelled: &AtomicBool) -> Result<Duration> {
+/// Waits until the members of a new lab are healthy, or the wait is cancelled.
+pub(crate) fn wait_for_members(lab: &str, access: &Access, made: &Made, is_cancelled: impl Fn() -> bool) -> Result<()> {
     // etcd never answers a request that arrives before it is ready. So the first timeouts are short.
     let start = Instant::now();
     let check =
         || check_with(lab, access, (start.elapsed() / 4).clamp(Duration::from_millis(200), Duration::from_secs(2)));
-    let is_done = |snapshot: &Snapshot| snapshot.is_healthy() || cancelled.load(Ordering::Relaxed);
+    let is_done = |snapshot: &Snapshot| snapshot.is_healthy() || is_cancelled();
     let snapshot = poll_health(START_TIMEOUT, check, |snapshot| is_done(snapshot) || made.check_members().is_err())?;
-    let playdead = remedy::playdead_command();
-    let advice = || format!("lab {lab:?} was created but is not healthy (run `{playdead} lab down --lab {lab}`)");
-    made.check_members().with_context(advice)?;
+    made.check_members()?;
     if is_done(&snapshot) {
-        return Ok(made.start.elapsed());
+        return Ok(());
     }
     let unhealthy = snapshot.views.iter().filter_map(|view| Some(format!("{}: {}", view.node, view.reason()?)));
-    let unhealthy = joined(unhealthy, ", ");
-    let logs = lab::log_directory(lab);
-    bail!(
-        "{}: timed out after {} s: {unhealthy}; see the logs in {}",
-        advice(),
-        START_TIMEOUT.as_secs(),
-        logs.display()
-    )
+    bail!("timed out after {} s: {}", START_TIMEOUT.as_secs(), joined(unhealthy, ", "))
 }

@@ -24,7 +24,7 @@ mod support;
 mod via;
 mod view;
 
-pub(crate) use agent::{check_from_agent, wait_for_lab, wait_for_lab_with};
+pub(crate) use agent::{check_from_agent, wait_for_lab, wait_for_members};
 pub(crate) use alias::Aliases;
 pub(crate) use check::etcd_usage::{Lease, Watches};
 pub(crate) use check::{Access, Check, Credentials, Evidence, Live, Question, Quorum, TlsFiles, TokenCache, get_over};

@@ -294,7 +294,9 @@ fn ensure_etcd(node: &Node) -> Result<()> {
 /// Returns the error for a member that exited by itself, with the last line of its log.
 pub(super) fn ended(node: &Node) -> anyhow::Error {
     let line = fs::File::open(node.log()).and_then(|log| last_line(&log)).unwrap_or_default();
-    anyhow!("etcd on {} exited; last line of {}: {}", node.name, node.log().display(), line.trim())
+    // A private lab's files are gone by the time that the user reads this.
+    let log = if node.lab.starts_with(PRIVATE_PREFIX) { "its log".into() } else { node.log().display().to_string() };
+    anyhow!("etcd on {} exited; last line of {log}: {}", node.name, line.trim())
 }
 
 #[cfg(test)]

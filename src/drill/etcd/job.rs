@@ -82,7 +82,7 @@ impl<'a> Pass<'a> {
     }
 
     fn prepare_lab(&self, job: Job) -> Result<Lab> {
-        let lab = self.drill.lab_for(job.number)?;
+        let lab = self.drill.lab_for(job.number, job.jobs.stage.cancel)?;
         lab.setup.work.create(job.jobs.stage.guard, &lab.setup.privilege)?;
         Ok(lab)
     }

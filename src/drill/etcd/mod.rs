@@ -25,6 +25,7 @@ pub(crate) use self::plan::{IN_A_ROW, Plan};
 pub(crate) use self::report::is_after_stop;
 pub(super) use self::report::{ClusterSummary, EtcdReport, describe_verdict};
 use self::split::{MAX_TURNS, Round, max_jobs, split_rounds};
+use crate::cleanup::cancel::CancelToken;
 use crate::drill::lab::{Etcd, LabConditions};
 use crate::drill::options::{BASELINE_KIND, Gate, NO_FAULT, Options};
 use crate::drill::service::{Launch, Setup};
@@ -160,14 +161,14 @@ impl EtcdDrill {
     }
 
     /// Only the first job of the first pass can be on the user's cluster.
-    fn lab_for(&self, job: usize) -> Result<Lab> {
+    fn lab_for(&self, job: usize, cancel: &CancelToken) -> Result<Lab> {
         if job == 1
             && let Some(lab) = lock(&self.first_lab).take()
         {
             return Ok(*lab);
         }
         let labs = self.labs.as_ref().context("only private clusters allow several jobs")?;
-        let (cluster, nodes) = Etcd::in_private_lab(&labs.conditions, labs.copies)?;
+        let (cluster, nodes) = Etcd::in_private_lab(&labs.conditions, labs.copies, cancel)?;
         self.set_up(cluster, Executor::direct(nodes), job)
     }
 

@@ -4,12 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use super::client_port::ClientPort;
 use super::forward::Forward;
 use super::private::PrivateLab;
-use crate::cluster::{Node, lab_nodes, wait_for_lab_with};
+use crate::cleanup::cancel::CancelToken;
+use crate::cluster::{Node, lab_nodes, wait_for_members};
 use crate::lab::{self, Certificates, Options, Role};
 
 const MEMBERS: u8 = 3;
@@ -58,7 +59,7 @@ pub(crate) fn labs_that_fit() -> Option<u64> {
 }
 
 impl PrivateCluster {
-    pub(super) fn start(conditions: &LabConditions, copies: u8) -> Result<Self> {
+    pub(super) fn start(conditions: &LabConditions, copies: u8, cancel: &CancelToken) -> Result<Self> {
         let mut private = PrivateLab::reserve(MEMBERS, copies)?;
         let options = Options {
             layout: private.layout.clone(),
@@ -72,12 +73,11 @@ impl PrivateCluster {
             client_port.tls = Some(Certificates::issue(&options.layout)?);
         }
 
-        let never = AtomicBool::new(false);
-        let made = lab::up_with_flags(&options, &|member| client_port.flags(member), &never)?;
+        let made = lab::up_with_flags(&options, &|member| client_port.flags(member), &AtomicBool::new(false))?;
         private.start_relays(&conditions.forwards)?;
-        // The advice around the cause is for a lab that stays.
-        wait_for_lab_with(private.name(), &client_port.access()?, &made, &never)
-            .map_err(|error| made.check_members().err().unwrap_or(error))?;
+        let healthy = wait_for_members(private.name(), &client_port.access()?, &made, || cancel.is_cancelled());
+        ensure!(!cancel.is_cancelled(), "interrupted by a signal");
+        healthy.context("the private cluster did not start")?;
         Ok(Self { lab: Arc::new(private), client_port })
     }
 

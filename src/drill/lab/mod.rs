@@ -27,6 +27,7 @@ pub(super) use self::no_proxy::variables as no_proxy_variables;
 pub(crate) use self::private::service_node;
 pub(super) use self::private::{LabHost, PrivateLab};
 pub(crate) use self::shared::RequestNamespace;
+use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{CleanupAction, Script};
 use crate::cleanup::node_action::node_variables;
 use crate::cleanup::verb::Verb;
@@ -69,8 +70,12 @@ pub(crate) struct Member {
 
 impl Etcd {
     /// Starts a lab that ends with this value. Also returns the lab's nodes.
-    pub(crate) fn in_private_lab(conditions: &LabConditions, copies: u8) -> Result<(Self, Arc<Cluster>)> {
-        let private = PrivateCluster::start(conditions, copies)?;
+    pub(crate) fn in_private_lab(
+        conditions: &LabConditions,
+        copies: u8,
+        cancel: &CancelToken,
+    ) -> Result<(Self, Arc<Cluster>)> {
+        let private = PrivateCluster::start(conditions, copies, cancel)?;
         let cluster = Arc::new(Cluster::new(private.nodes()?, OtherNames::Rejected));
         let members = cluster.members().cloned().collect();
         let etcd = Self { private: Some(private), ..Self::new(members, Arc::clone(&cluster), None)? };

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 
 use super::{Etcd, Member};
+use crate::cleanup::cancel::CancelToken;
 use crate::cluster::{
     Check, ClientEndpoints, Cluster, EndpointFinder, EtcdCluster, EtcdRoutes, Node, Observer, OtherNames, Snapshot,
     TlsFiles, poll_health,
@@ -28,7 +29,12 @@ pub(crate) struct RequestNamespace {
 impl Etcd {
     /// The members among the nodes. If one of them is not on this host, all are checked from `namespace`, because a login
     /// to a failing member could hang. `tls_files` are for the members that have none of their own.
-    pub(crate) fn of_nodes(cluster: &Cluster, tls_files: &TlsFiles, namespace: &RequestNamespace) -> Result<Self> {
+    pub(crate) fn of_nodes(
+        cluster: &Cluster,
+        tls_files: &TlsFiles,
+        namespace: &RequestNamespace,
+        cancel: &CancelToken,
+    ) -> Result<Self> {
         cluster.require_members()?;
         if let Some(other) = cluster.members().find(|member| member.check != Some(Check::Etcd)) {
             bail!(Usage(format!(
@@ -49,7 +55,7 @@ impl Etcd {
             Self::seen_from(namespace, nodes)?
         };
         etcd.tls_files = etcd.members[0].node.tls_files.clone();
-        etcd.separate_learners()?;
+        etcd.separate_learners(cancel)?;
         etcd.complete_endpoints(namespace, None)?;
         Ok(etcd)
     }
@@ -72,8 +78,10 @@ impl Etcd {
         Self::new(nodes, checked, Some(Observer::Namespace(namespace.target.try_clone()?)))
     }
 
-    fn separate_learners(&mut self) -> Result<()> {
-        let snapshot = poll_health(START_TIMEOUT, || self.check_health(), Snapshot::is_healthy)?;
+    fn separate_learners(&mut self, cancel: &CancelToken) -> Result<()> {
+        let is_done = |snapshot: &Snapshot| snapshot.is_healthy() || cancel.is_cancelled();
+        let snapshot = poll_health(START_TIMEOUT, || self.check_health(), is_done)?;
+        ensure!(!cancel.is_cancelled(), "interrupted by a signal");
         for learner in self.members.extract_if(.., |member| !snapshot.is_voter(&member.node.name)) {
             self.learners.extend(learner.endpoints.all);
         }

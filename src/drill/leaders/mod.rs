@@ -105,7 +105,7 @@ impl LeadersDrill {
         let etcd;
         let (mut setup, coordinator) = match &self.labs {
             Labs::Etcd { conditions, .. } => {
-                let (started, cluster) = Etcd::in_private_lab(conditions, plan.copies())?;
+                let (started, cluster) = Etcd::in_private_lab(conditions, plan.copies(), stage.cancel)?;
                 etcd = Arc::new(started);
                 let setup = Setup::new(options, Executor::direct(cluster), self.launch.clone())?;
                 (setup.on_etcd(&etcd, job.number)?, LabCoordinator::Etcd(&etcd))

@@ -10,6 +10,7 @@ use anyhow::Result;
 
 use super::lab::{find_containers, launch, prepare_for_labs, repeat_as_root};
 use super::run_and_report;
+use crate::cleanup::cancel::CancelToken;
 use crate::cli::args::{DrillArgs, TlsArgs};
 use crate::cli::commands::run::dry_run::{self, Heading};
 use crate::cli::commands::run::{cancel_on_signals, shell_command};
@@ -67,8 +68,6 @@ pub(super) fn run(
     }
     let launch = launch(privilege, &containers)?;
 
-    // A signal must not end this process before it has removed the lab.
-    let cancel = cancel_on_signals()?;
     let mut labs = None;
     if source == Source::PrivateLab {
         prepare_for_labs(args, &mut options, &[&containers]);
@@ -76,8 +75,11 @@ pub(super) fn run(
         check_space_for_labs(options.jobs.unwrap_or(1).min(etcd.max_jobs(&options).max(pair_rounds.len())))?;
         labs = Some(PrivateLabs { conditions: conditions.clone(), copies: args.copy_hosts(), version });
     }
+
+    // A signal must not end this process before it has removed the lab.
+    let cancel = cancel_on_signals()?;
     let with_one_copy = EtcdDrill::new(options.clone(), etcd, launch.clone(), labs, |options| {
-        connect(selection, args, options, source)
+        connect(selection, args, options, source, &cancel)
     })?;
     let drill = match pair {
         Some(pair) => {
@@ -175,15 +177,21 @@ fn place_service(options: &mut Options) -> Result<(), Usage> {
     Ok(())
 }
 
-fn connect(selection: &Selection, args: &DrillArgs, options: &Options, source: Source) -> Result<(Etcd, Executor)> {
+fn connect(
+    selection: &Selection,
+    args: &DrillArgs,
+    options: &Options,
+    source: Source,
+    cancel: &CancelToken,
+) -> Result<(Etcd, Executor)> {
     let cluster = &selection.cluster;
     let (mut etcd, cluster) = match source {
-        Source::PrivateLab => Etcd::in_private_lab(&args.lab_conditions(), args.copy_hosts())?,
+        Source::PrivateLab => Etcd::in_private_lab(&args.lab_conditions(), args.copy_hosts(), cancel)?,
         Source::Url(contact) => (Etcd::at_url(contact, &request_namespace(cluster, options)?)?, Arc::clone(cluster)),
         Source::Nodes => {
             // etcdctl's variables alone may describe another cluster than the nodes.
             let tls_files = if args.tls == TlsArgs::default() { TlsFiles::default() } else { args.tls.files() };
-            (Etcd::of_nodes(cluster, &tls_files, &request_namespace(cluster, options)?)?, Arc::clone(cluster))
+            (Etcd::of_nodes(cluster, &tls_files, &request_namespace(cluster, options)?, cancel)?, Arc::clone(cluster))
         }
     };
     if args.kinds.is_empty() {

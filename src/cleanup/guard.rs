@@ -8,7 +8,7 @@ use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
@@ -140,6 +140,18 @@ struct Helper {
     pending: Vec<CleanupAction>,
 }
 
+/// The helpers of all guards of this process.
+static HELPERS: Mutex<Vec<Weak<Mutex<Helper>>>> = Mutex::new(Vec::new());
+
+/// The pending actions of all guards of this process.
+pub(crate) fn all_pending() -> Vec<CleanupAction> {
+    let mut pending = Vec::new();
+    for helper in lock(&HELPERS).iter().filter_map(Weak::upgrade) {
+        pending.extend(lock(&helper).pending.clone());
+    }
+    pending
+}
+
 impl Guard {
     /// The helper gets its own session and no marker, so that neither Ctrl-C nor the end of an enclosing run reaches it.
     pub(crate) fn start() -> Result<Self> {
@@ -149,8 +161,10 @@ impl Guard {
         in_own_session(&mut helper).arg("guard").stdin(Stdio::piped()).stdout(Stdio::null());
         helper.env_remove(MARKER).env_remove(COMMAND_MARKER);
         let mut child = helper.spawn().context("cannot start the cleanup process")?;
+        let helper = Arc::new(Mutex::new(Helper { pipe: child.stdin.take(), child, pending: Vec::new() }));
+        lock(&HELPERS).push(Arc::downgrade(&helper));
         Ok(Self {
-            helper: Arc::new(Mutex::new(Helper { pipe: child.stdin.take(), child, pending: Vec::new() })),
+            helper,
             marker: format!("{}-{:016x}", std::process::id(), fastrand::u64(..)),
             unreaped: Arc::default(),
         })

@@ -7,6 +7,7 @@ pub(crate) mod command;
 pub(crate) mod data_loss;
 pub(crate) mod guard;
 pub(crate) mod job;
+pub(crate) mod leftovers;
 pub(crate) mod node_action;
 pub(crate) mod restore;
 pub(crate) mod service;

@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use anyhow::Result;
 
+use super::interrupt::cancel_on_signals;
 use super::lab::{find_containers, launch, prepare_for_labs, repeat_as_root};
 use super::run_and_report;
 use crate::cleanup::cancel::CancelToken;
 use crate::cli::args::{DrillArgs, TlsArgs};
 use crate::cli::commands::run::dry_run::{self, Heading};
-use crate::cli::commands::run::{cancel_on_signals, shell_command};
+use crate::cli::commands::run::shell_command;
 use crate::cli::selection::Selection;
 use crate::cli::{child, privileges};
 use crate::cluster::{Cluster, TlsFiles};

@@ -2,6 +2,7 @@
 
 mod etcd;
 mod etcd_progress;
+mod interrupt;
 mod lab;
 mod options;
 mod peer;

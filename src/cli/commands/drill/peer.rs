@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use super::interrupt::cancel_on_signals;
 use super::lab::launch;
 use super::run_and_report;
 use crate::cli::args::DrillArgs;
-use crate::cli::commands::run::cancel_on_signals;
 use crate::cli::commands::run::dry_run::{self, Heading};
 use crate::cli::selection::Selection;
 use crate::cli::{child, privileges};

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
+use super::interrupt::cancel_on_signals;
 use super::lab::{find_containers, launch, prepare_for_labs, repeat_as_root};
 use super::peer::peer_options;
 use super::run_and_report;
 use crate::cli::args::DrillArgs;
 use crate::cli::child;
 use crate::cli::commands::run::dry_run::{self, Heading};
-use crate::cli::commands::run::{cancel_on_signals, shell_command};
+use crate::cli::commands::run::shell_command;
 use crate::cli::selection::Selection;
 use crate::drill::{
     Containers, DRILL_NAME, Drill, EngineCall, Labs, LeadersDrill, Options, ServerDrill, ServerOptions, service_node,

@@ -9,7 +9,7 @@ mod parent;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use self::engine::CgroupDriver;
@@ -88,7 +88,14 @@ impl ContainerGroup {
     /// Also undoes a [`create`](Self::create) that has stopped halfway.
     pub(crate) fn remove_all(&self) -> Result<()> {
         let results = [self.remove_labelled(GROUP_LABEL), self.remove_holder_image(), self.remove_parent()];
-        all_of(results.into_iter().filter_map(Result::err).collect())
+        let removed = all_of(results.into_iter().filter_map(Result::err).collect());
+        removed.with_context(|| format!("cannot remove {}", self.describe()))
+    }
+
+    /// What [`remove_all`](Self::remove_all) removes.
+    pub(crate) fn describe(&self) -> String {
+        let image = if self.engine.is_podman { "" } else { " and helper image" };
+        format!("the containers with the label {GROUP_LABEL}={}, and the cgroup{image} of that name", self.name)
     }
 
     /// `rm` fails while the engine is removing a container by itself, so only an empty list counts.

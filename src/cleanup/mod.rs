@@ -2,6 +2,7 @@
 //!
 //! Whatever must be undone is registered with the `guard` before it is done.
 
+pub(crate) mod abandoned;
 pub(crate) mod cancel;
 pub(crate) mod command;
 pub(crate) mod data_loss;

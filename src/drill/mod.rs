@@ -31,7 +31,8 @@ use self::peer::{PeerReport, Round};
 use self::report::Report;
 pub(crate) use self::report::Reporter;
 pub(crate) use self::service::{
-    Containers, EngineCall, EngineCalls, EngineChoice, Launch, Placement, ServerOptions, Setup, run_as_engine,
+    Containers, EngineCall, EngineCalls, EngineChoice, EngineName, Launch, Placement, ServerOptions, Setup,
+    run_as_engine,
 };
 use self::stage::Stage;
 use crate::cleanup::cancel::CancelToken;

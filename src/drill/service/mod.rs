@@ -25,7 +25,9 @@ mod watched;
 pub(super) use self::checks::Check;
 pub(super) use self::client::Client;
 pub(super) use self::container::{ContainerOptions, Escape, OPTIONS_VARIABLE};
-pub(crate) use self::container::{Containers, EngineCall, EngineCalls, EngineChoice, Placement, run_as_engine};
+pub(crate) use self::container::{
+    Containers, EngineCall, EngineCalls, EngineChoice, EngineName, Placement, run_as_engine,
+};
 pub(super) use self::departed::{MissedFreeze, freeze, kill_departed};
 pub(super) use self::footprint::Footprint;
 pub(super) use self::log::Log;

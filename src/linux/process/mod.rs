@@ -8,6 +8,7 @@ pub mod child;
 pub(crate) mod environment;
 pub(crate) mod file_limit;
 pub(crate) mod output;
+pub(crate) mod owner;
 pub mod privilege;
 pub(crate) mod pty;
 pub(crate) mod settings;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::Result;
 
 use super::interrupt::cancel_on_signals;
-use super::lab::{find_containers, launch, prepare_for_labs, repeat_as_root};
+use super::lab::{find_containers, launch, prepare_for_labs, remove_abandoned, repeat_as_root};
 use super::run_and_report;
 use crate::cleanup::cancel::CancelToken;
 use crate::cli::args::{DrillArgs, TlsArgs};
@@ -19,8 +19,8 @@ use crate::cli::selection::Selection;
 use crate::cli::{child, privileges};
 use crate::cluster::{Cluster, TlsFiles};
 use crate::drill::{
-    Containers, DRILL_NAME, Drill, EngineCall, Etcd, EtcdDrill, EtcdOptions, Labs, LeadersDrill, Options, PairOptions,
-    PrivateLabs, RequestNamespace, check_space_for_labs, service_node,
+    Containers, DRILL_NAME, Drill, EngineCall, EngineName, Etcd, EtcdDrill, EtcdOptions, Labs, LeadersDrill, Options,
+    PairOptions, PrivateLabs, RequestNamespace, check_space_for_labs, service_node,
 };
 use crate::error::Usage;
 use crate::fault::ProgramScope;
@@ -67,6 +67,7 @@ pub(super) fn run(
     {
         return Ok(code);
     }
+    remove_abandoned(&privilege, &[&containers]);
     let launch = launch(privilege, &containers)?;
 
     let mut labs = None;
@@ -113,7 +114,7 @@ fn need_for_root(args: &DrillArgs, options: &Options, source: Source, containers
         Source::Nodes => Some("a nodes file"),
         Source::Url(_) if !options.selectors.is_empty() => Some("a target"),
         Source::Url(_) if args.privileged || args.user.is_some() => Some("--user or --privileged"),
-        Source::Url(_) if containers.has_docker() => Some("Docker"),
+        Source::Url(_) if containers.engine() == Some(EngineName::Docker) => Some("Docker"),
         Source::Url(_) => None,
     }
 }

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use anyhow::{Result, bail};
 use nix::unistd::geteuid;
 
+use crate::cleanup::abandoned;
 use crate::cleanup::work::WorkDirectory;
 use crate::cli::args::DrillArgs;
 use crate::cli::{out, sudo_drill};
-use crate::drill::{Containers, EngineCall, Judge, Launch, Options, Placement};
+use crate::drill::{Containers, EngineCall, EngineName, Judge, Launch, Options, Placement};
 use crate::lab;
 use crate::linux::process::privilege::Privilege;
 use crate::linux::remedy;
@@ -60,10 +61,17 @@ pub(super) fn launch(privilege: Privilege, containers: &Containers) -> Result<La
     Ok(Launch { container: Some(command.connect(privilege.user())?), privilege, engine_calls })
 }
 
-/// Removes the labs of killed drills. Settles on one job if the options show that several would share something.
-pub(super) fn prepare_for_labs(args: &DrillArgs, options: &mut Options, containers: &[&Containers]) {
+/// Removes what killed drills have left behind. The labs come first, because only their running processes lead to the
+/// work directories.
+pub(super) fn remove_abandoned(privilege: &Privilege, containers: &[&Containers]) {
     out::notes(&lab::remove_abandoned(WorkDirectory::of_command));
 
+    let engines = containers.iter().copied().filter_map(Containers::engine).map(EngineName::program).collect();
+    out::notes(&abandoned::remove_containers(engines, privilege.user()));
+}
+
+/// Settles on one job if the options show that several would share something.
+pub(super) fn prepare_for_labs(args: &DrillArgs, options: &mut Options, containers: &[&Containers]) {
     let mut obstacle = containers.iter().copied().find_map(Containers::obstacle_to_jobs);
     if !args.own_server.forward.is_empty() {
         let advice = "use $PLAYDEAD_JOB to give each its own database";

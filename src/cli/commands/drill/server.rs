@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 
 use super::interrupt::cancel_on_signals;
-use super::lab::{find_containers, launch, prepare_for_labs, repeat_as_root};
+use super::lab::{find_containers, launch, prepare_for_labs, remove_abandoned, repeat_as_root};
 use super::peer::peer_options;
 use super::run_and_report;
 use crate::cli::args::DrillArgs;
@@ -48,6 +48,7 @@ pub(super) fn run(
     } else if let Some(code) = repeat_as_root("--server", "a private lab")? {
         return Ok(code);
     } else {
+        remove_abandoned(&privilege, &[&service_container, &server_container]);
         prepare_for_labs(args, &mut options, &[&service_container, &server_container]);
     }
     let server = ServerOptions {

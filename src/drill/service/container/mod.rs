@@ -44,7 +44,7 @@ impl EngineName {
         Self::ALL.into_iter().find(|engine| Path::new(path).ends_with(engine.program()))
     }
 
-    fn program(self) -> &'static str {
+    pub(crate) fn program(self) -> &'static str {
         match self {
             Self::Docker => "docker",
             Self::Podman => "podman",
@@ -134,14 +134,14 @@ impl Containers {
             let calls = Arc::new(EngineCalls::with_shims(placement, engines));
             Self { command: call.map(ContainerCommand::Script), calls }
         };
-        if containers.has_docker() && placement.has_target {
+        if containers.engine() == Some(EngineName::Docker) && placement.has_target {
             bail!(Usage("Docker cannot start COMMAND in a target; remove either the target or COMMAND".into()));
         }
         Ok(containers)
     }
 
-    pub(crate) fn has_docker(&self) -> bool {
-        self.command.as_ref().is_some_and(|command| command.call().engine == EngineName::Docker)
+    pub(crate) fn engine(&self) -> Option<EngineName> {
+        Some(self.command.as_ref()?.call().engine)
     }
 
     /// Why they may not be able to run side by side.

@@ -7,13 +7,14 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use anyhow::{Context, Result, bail, ensure};
-use nix::unistd::{Uid, User};
+use nix::unistd::{Uid, User, geteuid};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::error::{Missing, last_line};
 use crate::id::ProcessId;
 use crate::linux::container::{engine_proxy, is_denied, reason, rootless};
+use crate::linux::process::cgroup::Cgroup;
 use crate::linux::process::privilege::Privilege;
 use crate::linux::process::tool::{Tool, ToolError};
 use crate::linux::process::{self, Stat, environment};
@@ -73,6 +74,17 @@ impl LaunchEngine {
 
     fn user(&self) -> Result<User> {
         User::from_uid(self.uid.map_or(Uid::current(), Uid::from_raw))?.context("unknown user")
+    }
+
+    /// Stands for the unknown engine of a parent cgroup that belongs to `uid`. It can only remove that cgroup.
+    pub(super) fn of_parent(parent: &Cgroup, uid: u32) -> Self {
+        if parent.name().strip_suffix(".slice").is_none() {
+            return Self { cgroups: CgroupDriver::Cgroupfs, ..Self::default() };
+        }
+        if uid == 0 {
+            return Self { cgroups: CgroupDriver::Systemd, ..Self::default() };
+        }
+        Self { cgroups: CgroupDriver::UserSystemd, uid: geteuid().is_root().then_some(uid), ..Self::default() }
     }
 
     fn read_info(&self) -> Result<Value> {

@@ -3,6 +3,7 @@
 //! playdead only supplies options. Its labels are the only way in which it finds a container to remove, so it never
 //! touches one that was started without them.
 
+mod abandoned;
 mod engine;
 mod network;
 mod parent;
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::abandoned::AbandonedParent;
 use self::engine::CgroupDriver;
 pub(crate) use self::engine::{LaunchEngine, is_engine_daemon, is_engine_process, is_pointer_to_help};
 pub(crate) use self::network::Network;

@@ -18,6 +18,7 @@ use crate::error::Missing;
 use crate::id::ProcessId;
 use crate::linux::process::caller::may_change;
 use crate::linux::process::child::poll_until;
+use crate::linux::process::owner::Owner;
 use crate::linux::process::{self, socket_tags};
 use crate::linux::remedy;
 
@@ -38,13 +39,29 @@ pub fn is_scope(cgroup: &Cgroup) -> bool {
 }
 
 /// The name of the cgroup under which an engine starts the containers of the scope whose cgroup has this name. In the
-/// name of a slice, systemd would take each dash for a level.
+/// name of a slice, systemd would take each dash for a level. The name ends with this process, as its owner.
 pub(crate) fn container_parent_name(scope: &str) -> String {
-    scope.replace('-', "_")
+    format!("{}_{}", scope.replace('-', "_"), Owner::this_process())
+}
+
+/// The parts of a [`container_parent_name`].
+pub(crate) struct ContainerParent {
+    /// The name of the scope's cgroup.
+    pub(crate) scope: String,
+    pub(crate) owner: Owner,
+}
+
+impl ContainerParent {
+    /// `None` unless playdead has chosen the name.
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        let (scope, owner) = name.rsplit_once('_')?;
+        let parent = Self { scope: scope.replace('_', "-"), owner: Owner::parse(owner)? };
+        parent.scope.starts_with(PREFIX).then_some(parent)
+    }
 }
 
 pub(crate) fn is_container_parent(cgroup: &Cgroup, scope: &str) -> bool {
-    cgroup.name().trim_end_matches(".slice") == container_parent_name(scope)
+    ContainerParent::parse(cgroup.name().trim_end_matches(".slice")).is_some_and(|parent| parent.scope == scope)
 }
 
 /// A cgroup that no other playdead process removes while this value exists.

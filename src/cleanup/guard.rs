@@ -19,6 +19,7 @@ use crate::cluster::{KubePod, Via};
 use crate::id::ProcessId;
 use crate::linux::container::Control;
 use crate::linux::container::launch::LaunchEngine;
+use crate::linux::process::credentials::Credentials;
 use crate::linux::process::privilege::{in_own_session, with_callers_file_limit};
 use crate::linux::thread::lock;
 
@@ -112,6 +113,8 @@ impl CleanupAction {
 pub(crate) enum Message {
     Add(CleanupAction),
     Done(CleanupAction),
+    /// The helper may need one of the caller's groups to reach the container engine.
+    Caller(Credentials),
 }
 
 impl Message {
@@ -120,6 +123,7 @@ impl Message {
             Self::Add(action) if pending.iter().any(|other| other.is_same(&action)) => {}
             Self::Add(action) => pending.push(action),
             Self::Done(action) => pending.retain(|other| !other.is_same(&action)),
+            Self::Caller(credentials) => credentials.keep(),
         }
     }
 }
@@ -163,11 +167,15 @@ impl Guard {
         let mut child = helper.spawn().context("cannot start the cleanup process")?;
         let helper = Arc::new(Mutex::new(Helper { pipe: child.stdin.take(), child, pending: Vec::new() }));
         lock(&HELPERS).push(Arc::downgrade(&helper));
-        Ok(Self {
+        let guard = Self {
             helper,
             marker: format!("{}-{:016x}", std::process::id(), fastrand::u64(..)),
             unreaped: Arc::default(),
-        })
+        };
+        if let Some(credentials) = Credentials::kept() {
+            guard.send(Message::Caller(credentials.clone()))?;
+        }
+        Ok(guard)
     }
 
     /// Call this before doing what the action undoes, so that a crash in between leaves nothing behind.

@@ -23,7 +23,6 @@ use super::sudo_socket::{self, Received, Sent};
 use crate::error::{Missing, Usage, shell_code};
 use crate::linux::container::{self, EngineEnvironment};
 use crate::linux::process::environment;
-use crate::linux::process::file_limit::FileLimit;
 use crate::linux::process::privilege::calling_user;
 use crate::linux::process::signals::{Signals, is_terminating, note_ctrl_c, signal_own_process};
 use crate::linux::thread::start;
@@ -53,7 +52,6 @@ const OWN_SETTINGS: [&str; 12] = [
 struct Request {
     arguments: Vec<OsString>,
     environment: Vec<(OsString, OsString)>,
-    file_limit: FileLimit,
 }
 
 /// Returns the exit code of root's drill. `option` needs root for `purpose`.
@@ -65,11 +63,7 @@ pub(super) fn run_as_root(option: &str, purpose: &str) -> Result<ExitCode> {
             sudo::own_command()
         ))
     })?;
-    let request = Request {
-        arguments: std::env::args_os().collect(),
-        environment: std::env::vars_os().collect(),
-        file_limit: FileLimit::of_caller()?,
-    };
+    let request = Request { arguments: std::env::args_os().collect(), environment: std::env::vars_os().collect() };
     let mut signals = Signals::catch()?;
     let Sent { mut sudo, mut stream, .. } = sudo_socket::send(command, &request)?;
 
@@ -105,7 +99,6 @@ pub(super) fn take_over(socket: &str) -> Result<Cli> {
     environment::adopt(&request.environment, &OWN_SETTINGS);
     remember_variables(request.environment.iter().cloned());
     environment::keep_for(caller.uid, request.environment.into_iter().collect());
-    request.file_limit.keep_for_programs();
     if args.privileged || args.user.as_ref().is_some_and(|user| *user != caller.name) {
         out::note("with --user or --privileged, the commands do not get your PATH and variables");
     }

@@ -15,8 +15,6 @@ use serde::{Deserialize, Serialize};
 use super::sudo_socket::{self, Sent};
 use crate::error::Missing;
 use crate::id::ProcessId;
-use crate::linux::process::file_limit::FileLimit;
-use crate::linux::process::status;
 use crate::ops::Inside;
 use crate::session::sudo;
 
@@ -29,8 +27,6 @@ pub(super) struct Request {
     pub(super) program: OsString,
     pub(super) arguments: Vec<OsString>,
     pub(super) environment: Vec<(OsString, OsString)>,
-    pub(super) umask: Option<u32>,
-    pub(super) file_limit: FileLimit,
 }
 
 /// Returns `sudo playdead enter`. Fails with [`Missing`] if sudo refuses it.
@@ -56,8 +52,6 @@ pub(super) fn spawn(
         program: program.clone(),
         arguments: arguments.to_vec(),
         environment: std::env::vars_os().chain([(variable.into(), value.into())]).collect(),
-        umask: status(ProcessId::own()).and_then(|status| status.umask),
-        file_limit: FileLimit::of_caller()?,
     };
     let Sent { mut sudo, pid, stream } = sudo_socket::send(sudo_command()?, &request).context(START_FAILURE)?;
     if let Err(error) = handshake(stream, || prepare(pid.into())) {

@@ -12,12 +12,20 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::{Pid, Uid, User};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::linux::process::child::poll_until;
+use crate::linux::process::credentials::Credentials;
+use crate::linux::process::file_limit;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Serialize, Deserialize)]
+struct Envelope<T> {
+    request: T,
+    soft_file_limit: u64,
+}
 
 /// The caller's side.
 pub(super) struct Sent {
@@ -50,7 +58,8 @@ pub(super) fn send(mut sudo: Command, request: &impl Serialize) -> Result<Sent> 
     let mut stream = connected.context("sudo did not start playdead")?;
 
     let pid = Pid::from_raw(getsockopt(&stream, PeerCredentials)?.pid());
-    stream.write_all((serde_json::to_string(request)? + "\n").as_bytes())?;
+    let envelope = Envelope { request, soft_file_limit: file_limit::of_caller()?.soft };
+    stream.write_all((serde_json::to_string(&envelope)? + "\n").as_bytes())?;
     Ok(Sent { sudo, pid, stream })
 }
 
@@ -60,16 +69,19 @@ fn accept_root(listener: &UnixListener) -> Option<UnixStream> {
     (peer.uid() == 0).then_some(stream)
 }
 
+/// Afterwards, programs that run as the caller get the groups, umask and limits of the calling process.
 pub(super) fn receive<T: DeserializeOwned>(socket: &str, caller: Uid) -> Result<Received<T>> {
     let stream = UnixStream::connect_addr(&SocketAddr::from_abstract_name(socket)?);
     let stream = stream.context("cannot connect to the calling playdead")?;
-    let is_callers = getsockopt(&stream, PeerCredentials)?.uid() == caller.as_raw();
-    ensure!(is_callers, "the socket does not belong to the user who called sudo");
+    let peer = getsockopt(&stream, PeerCredentials)?;
+    ensure!(peer.uid() == caller.as_raw(), "the socket does not belong to the user who called sudo");
     let caller = User::from_uid(caller)?.with_context(|| format!("no such user: {caller}"))?;
 
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
     reader.read_line(&mut line)?;
-    let request = serde_json::from_str(&line).context("invalid request from the calling playdead")?;
+    let Envelope { request, soft_file_limit } =
+        serde_json::from_str(&line).context("invalid request from the calling playdead")?;
+    Credentials::keep_those_of(peer, soft_file_limit)?;
     Ok(Received { caller, request, reader })
 }

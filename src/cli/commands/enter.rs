@@ -5,7 +5,6 @@ use std::os::unix::process::CommandExt;
 use std::process::{self, ExitCode};
 
 use anyhow::Result;
-use nix::sys::stat::{Mode, umask};
 
 use crate::cli::child::not_started;
 use crate::cli::sudo_enter::Request;
@@ -20,7 +19,6 @@ pub(in crate::cli) fn run(socket: Option<&str>) -> Result<ExitCode> {
     let Some(socket) = socket else { return Ok(ExitCode::SUCCESS) };
     let caller = calling_user().ok_or_else(|| Usage("enter is internal; use --inside with a fault".into()))?;
     let Received::<Request> { caller, request, reader } = sudo_socket::receive(socket, caller)?;
-    request.file_limit.keep_for_programs();
     let ns = request.inside.open()?;
 
     let mut command = process::Command::new(&request.program);
@@ -28,10 +26,7 @@ pub(in crate::cli) fn run(socket: Option<&str>) -> Result<ExitCode> {
     lab::unset_proxies_in(&ns, &mut command);
     // A scope accepts only the caller's processes, so this wait comes after the change of user.
     wait_before_exec(&mut command, reader.into_inner());
-    let error: io::Error = ns.run_with_etc(|| {
-        request.umask.map(|mask| umask(Mode::from_bits_truncate(mask)));
-        command.exec()
-    })?;
+    let error: io::Error = ns.run_with_etc(|| command.exec())?;
     // The caller reports why it has cancelled the command.
     let is_cancelled = error.raw_os_error() == Some(libc::ECANCELED);
     Ok(if is_cancelled { ExitCode::FAILURE } else { not_started(&request.program, &error).into() })

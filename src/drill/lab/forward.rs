@@ -20,7 +20,7 @@ use tokio::runtime;
 use tokio::task::JoinSet;
 
 use crate::linux::netns::NetNs;
-use crate::linux::process::file_limit::{FileLimit, allow_more_files};
+use crate::linux::process::file_limit::{self, allow_more_files};
 use crate::linux::thread::start;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -174,7 +174,7 @@ fn open_socket(server: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if server.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     // A new file gets the lowest free descriptor.
     let open_files = u64::from(socket.as_raw_fd().cast_unsigned());
-    let limit = FileLimit::current()?.soft;
+    let limit = file_limit::current()?.soft;
     if open_files + RESERVED_FILES >= limit {
         REACHED_FILE_LIMIT.get_or_init(|| limit);
         return Err(Errno::EMFILE.into());

@@ -1,6 +1,5 @@
 //! Controls the privileges of the programs that playdead starts.
 
-use std::ffi::CString;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -11,11 +10,10 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use nix::sys::prctl::set_no_new_privs;
 use nix::sys::signal::{SigHandler, Signal, signal};
-use nix::unistd::{
-    Gid, Uid, User, geteuid, getgrouplist, getppid, getsid, setfsgid, setfsuid, setgid, setgroups, setsid, setuid,
-};
+use nix::unistd::{Gid, Uid, User, geteuid, getppid, getsid, setfsgid, setfsuid, setsid};
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities, set_thread_groups};
 
+use super::credentials::Credentials;
 use super::{environment, file_limit};
 use crate::linux::rights::Rights;
 use crate::linux::thread::on_own_thread;
@@ -63,22 +61,14 @@ impl Privilege {
         } else if let Some(user) = user {
             command.env("HOME", &user.dir).env("USER", &user.name).env("LOGNAME", &user.name);
         }
-        let user = user.as_ref().map(|user| (user.uid, user.gid, groups(user)));
+        let switch_user = user.as_ref().map(|user| Credentials::of(user).into_switch());
         before_exec(command, move || {
-            if let Some((uid, gid, groups)) = &user {
-                // Replace root's groups before changing the user, because setting groups needs privileges.
-                setgroups(groups)?;
-                setgid(*gid)?;
-                setuid(*uid)?;
+            if let Some(switch_user) = &switch_user {
+                switch_user()?;
             }
             drop_capabilities()
         })
     }
-}
-
-fn groups(user: &User) -> Vec<Gid> {
-    let name = CString::new(user.name.as_str()).unwrap_or_default();
-    getgrouplist(&name, user.gid).unwrap_or_else(|_| vec![user.gid])
 }
 
 /// Resets the handler of a signal, between fork and exec.
@@ -128,7 +118,8 @@ pub fn is_on_terminal_of_root() -> bool {
 /// Fails as [`sudo_user`] does, or if the thread cannot switch to the user.
 pub fn as_caller<T: Send>(open: impl FnOnce() -> T + Send) -> Result<T> {
     let Some(user) = sudo_user()? else { return Ok(open()) };
-    with_file_ids(user.uid, user.gid, &groups(&user), open)
+    let credentials = Credentials::of(&user);
+    with_file_ids(user.uid, credentials.gid(), &credentials.groups(), open)
 }
 
 /// The IDs for file access are per thread, so this uses a temporary thread.

@@ -1,6 +1,7 @@
 //! Runs user-supplied shell commands and ensures that they end with the scenario, even after a crash.
 
 use std::io::Write;
+use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -16,12 +17,21 @@ use crate::error::shell_code;
 use crate::id::ProcessId;
 use crate::linux::process::autogroup::in_lighter_session;
 use crate::linux::process::child::poll_until;
-use crate::linux::process::peek_exit;
 use crate::linux::process::privilege::Privilege;
+use crate::linux::process::{environment, peek_exit};
 use crate::mask;
 
 /// Timeout for a node's commands, such as `kill` and `start`.
 const NODE_COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Bash in the place of `sh`. With `-p` it ignores exported functions and options, and with `xpg_echo` its `echo` expands
+/// backslashes, as dash does.
+const BASH_AS_SH: [&str; 5] = ["/bin/bash", "--posix", "-p", "-O", "xpg_echo"];
+
+/// The command line of the local shell. dash removes variables such as `app.mode` from the environment, and Bash passes
+/// them on. Restoring them with `env` would show their values in the process list.
+fn local_shell() -> &'static [&'static str] {
+    if environment::has_non_identifier() && Path::new(BASH_AS_SH[0]).exists() { &BASH_AS_SH } else { &["sh"] }
+}
 
 impl Script {
     /// Runs the script. Fails unless it exits with 0 within [`NODE_COMMAND_TIMEOUT`].
@@ -96,10 +106,12 @@ impl Job {
         let (mut shell, text) = if let Some(via) = &script.via {
             (via.shell(), cluster::script(&script.command, &script.env))
         } else {
-            let mut shell = Command::new("sh");
+            let words = local_shell();
+            let mut shell = Command::new(words[0]);
+            shell.args(&words[1..]);
             in_lighter_session(shell.current_dir(&script.directory).env_remove(MARKER).envs(&script.env));
             let command = shlex::try_quote(&script.command).context("the command contains a NUL byte")?;
-            (shell, format!("exec sh -c {command} </dev/null\n"))
+            (shell, format!("exec {} -c {command} </dev/null\n", words.join(" ")))
         };
         Privilege::of_caller_if(script.as_caller)?.apply(shell.stdin(Stdio::piped()));
         let mut child = spawn(&mut shell).context("cannot run sh")?;

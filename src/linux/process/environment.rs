@@ -61,6 +61,20 @@ pub(crate) fn original(name: &str) -> Option<String> {
     }
 }
 
+/// Whether a program may inherit a variable such as `app.mode`, whose name is not a shell identifier.
+pub(crate) fn has_non_identifier() -> bool {
+    match CALLER.get() {
+        Some(caller) => caller.variables.keys().any(|name| !is_identifier(name)),
+        None => std::env::vars_os().any(|(name, _)| !is_identifier(&name)),
+    }
+}
+
+fn is_identifier(name: &OsStr) -> bool {
+    let bytes = name.as_encoded_bytes();
+    let starts_with_digit = bytes.first().is_some_and(u8::is_ascii_digit);
+    !starts_with_digit && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
+}
+
 /// Makes the command inherit `variables` instead of those of this process. Its own changes stay.
 pub(super) fn inherit(command: &mut Command, variables: &Variables) {
     let mut merged = variables.clone();

@@ -27,6 +27,7 @@ testkit::shell_modules!(
     drill_environment,
     drill_etcd,
     drill_gate,
+    drill_interrupts,
     drill_jobs,
     drill_lab,
     drill_leads,

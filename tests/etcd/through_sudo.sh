@@ -57,3 +57,45 @@ test_lab_nodes_are_peers_and_targets() {
   has_no_rules
   ends 0 playdead lab down --purge
 }
+
+# is_as_outside CALLER...: drill's commands have the credentials, limits and variables of a program that the caller starts.
+is_as_outside() {
+  # Not a shell script, because dash would drop the variables.
+  install /dev/stdin show <<'END'
+#!/usr/bin/python3
+import os, sys
+with open(sys.argv[1], "w") as file:
+    file.writelines(line for line in open("/proc/self/status") if line.startswith(("Uid", "Gid", "Groups", "Umask")))
+    print(open("/proc/self/limits").read(), os.environ["app.mode"], os.environ["1st-choice"], file=file)
+END
+  local caller=(env 'app.mode=blue green' $'1st-choice=\'$a\n')
+  # sudo lowers the hard limit on core files to 0, and root may lack CAP_SYS_RESOURCE to raise it.
+  caller+=(prlimit --core=0 --nofile=777:888 --msgqueue=4321 "$@")
+  rm -f outside service setup server
+  umask 007
+  "${caller[@]}" ./show outside
+  ends 1 "${caller[@]}" playdead drill --etcd --setup './show setup' --request false -- ./show service
+  ends 1 "${caller[@]}" playdead drill --server './show server && exit 1' -- true
+  for file in setup service server; do diff outside $file; done
+}
+
+test_a_drills_commands_get_what_the_callers_process_has() {
+  sudoers 'Defaults umask=0077, rlimit_msgqueue="1000,4321"' 'ALL ALL=(ALL) NOPASSWD: ALL'
+  # The user database lists neither 4242 nor 4343, and the process lacks the group that it does list.
+  usermod --append --groups games tester
+  local caller=(prlimit --core=0 setpriv --reuid tester --regid 4242 --groups 4343)
+  is_as_outside "${caller[@]}"
+  grep -P '^Groups:\t4343 $' service
+
+  ip netns add target
+  "${caller[@]}" env app.mode=a 1st-choice=b ./show outside
+  ends 0 "${caller[@]}" env app.mode=a 1st-choice=b \
+    playdead dead-host 10.0.0.1 --netns target --inside --no-require-hits -- ./show inside
+  diff outside inside
+  ip netns delete target
+}
+
+test_a_drills_commands_get_every_variable_without_sudo() {
+  chown root .
+  is_as_outside
+}

@@ -12,6 +12,7 @@ mod container_nodes;
 mod containers;
 mod drill_compose;
 mod drill_image;
+mod drill_interrupts;
 mod drill_script;
 mod drill_server;
 mod engine_access;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::error::Missing;
 
 /// A digest of the types that cross a session. tests/unprivileged/protocol.rs computes it.
-const PROTOCOL: u32 = 0x5243_4747;
+const PROTOCOL: u32 = 0x2526_0aea;
 
 /// Listed in docs/look-up/session.md, for clients.
 const CAPABILITIES: [&str; 12] = [

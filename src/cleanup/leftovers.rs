@@ -16,7 +16,9 @@ fn describe_action(action: &CleanupAction) -> String {
         | CleanupAction::Container { node, .. }
         | CleanupAction::Pod { node, .. }
         | CleanupAction::Run(node, _) => format!("the failure of node {node}"),
-        CleanupAction::Remove(directory) => format!("the directory {}", directory.display()),
+        CleanupAction::Remove(directory) | CleanupAction::RemoveAsEngine { directory, .. } => {
+            format!("the directory {}", directory.display())
+        }
         CleanupAction::RemoveLab(lab) => format!("the lab {lab}"),
         CleanupAction::RemoveService(ServiceId { containers: Some(group), .. }) => group.describe(),
         CleanupAction::RemoveService(_) | CleanupAction::End(_) | CleanupAction::EndSteps(_) => {

@@ -5,6 +5,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use nix::unistd::geteuid;
 
 use super::cancel::CancelToken;
 use super::guard::{CleanupAction, Guard};
@@ -43,17 +44,22 @@ impl WorkDirectory {
         name.starts_with(PREFIX) && name.ends_with(SHIMS_SUFFIX)
     }
 
-    /// The directory that `runner` has given to a running command. A command can change its environment, so the
-    /// directory must be in `$TMPDIR`, be named after the runner and belong to the command's user.
-    pub(crate) fn of_command(runner: ProcessId, command: ProcessId) -> Option<PathBuf> {
-        let value = process::variable(command, Self::VARIABLE)?;
+    /// The directories that `runner` has given to a running command. A command can change its environment, so each
+    /// must be in `$TMPDIR`, be named after the runner, and belong to the command's user unless it has shims.
+    pub(crate) fn of_command(runner: ProcessId, command: ProcessId) -> Vec<PathBuf> {
+        let Some(status) = process::status(command) else { return Vec::new() };
         let prefix = format!("{PREFIX}{runner}-");
-        let name = value.rsplit('/').find(|name| name.starts_with(&prefix))?;
+        let environment = process::strings(command, "environ").join(":");
 
-        let path = std::env::temp_dir().join(name);
-        let metadata = path.symlink_metadata().ok()?;
-        let user = process::status(command)?.ruid;
-        (metadata.is_dir() && metadata.uid() == user).then_some(path)
+        let mut directories = Vec::new();
+        for name in environment.split(['/', ':']).filter(|name| name.starts_with(&prefix)) {
+            let path = std::env::temp_dir().join(name);
+            let owner = if Self::is_for_shims(&path) { geteuid().as_raw() } else { status.ruid };
+            if path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == owner) {
+                directories.push(path);
+            }
+        }
+        directories
     }
 
     /// Whether the path lies in a work directory of this process.

@@ -21,8 +21,8 @@ use crate::id::ProcessId;
 /// etcd holds a lock on this file of its node while it runs.
 const ETCD_DATABASE: &str = "data/member/snap/db";
 
-/// Returns the work directory that a drill has given to a process.
-type FindWork = fn(drill: ProcessId, process: ProcessId) -> Option<PathBuf>;
+/// Returns the work directories that a drill has given to a process.
+type FindWork = fn(drill: ProcessId, process: ProcessId) -> Vec<PathBuf>;
 
 /// Protects a private cluster from [`remove_abandoned`].
 pub(crate) struct OwnerLock {
@@ -101,5 +101,5 @@ fn work_directories(lab: &str, nodes: &[Node], find_work: FindWork) -> BTreeSet<
     let owner = fs::read_to_string(lock_path(lab)).unwrap_or_default();
     let Ok(drill) = owner.trim().parse().map(ProcessId) else { return BTreeSet::new() };
     let hosts = nodes.iter().filter(|node| !node.role.is_etcd());
-    hosts.flat_map(processes).filter_map(|process| find_work(drill, process.pid)).collect()
+    hosts.flat_map(processes).flat_map(|process| find_work(drill, process.pid)).collect()
 }

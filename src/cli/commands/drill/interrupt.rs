@@ -3,6 +3,7 @@
 //! Any step of the cleanup can hang, such as a call to a stopped Docker daemon. So the second signal relies on none of
 //! them. The guards take over, as after SIGKILL.
 
+use std::sync::OnceLock;
 use std::thread;
 use std::time::Duration;
 
@@ -20,12 +21,17 @@ const USUAL_CLEANUP_TIME: Duration = Duration::from_secs(5);
 /// After the second signal, the drill has this long to complete its record and exit by itself.
 const EXIT_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
-/// The first terminating signal cancels the token.
+/// The first terminating signal cancels the token. All attempts of a drill share it, so none can miss a signal.
 pub(super) fn cancel_on_signals() -> Result<CancelToken> {
+    static TOKEN: OnceLock<CancelToken> = OnceLock::new();
+    if let Some(cancel) = TOKEN.get() {
+        return Ok(cancel.clone());
+    }
+
     let cancel = run::cancel_on_signals()?;
     let first = cancel.clone();
     start(move || exit_after_second_signal(&first))?;
-    Ok(cancel)
+    Ok(TOKEN.get_or_init(|| cancel).clone())
 }
 
 fn exit_after_second_signal(first: &CancelToken) {

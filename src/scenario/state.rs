@@ -8,6 +8,7 @@ use super::context::ScenarioContext;
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::Guard;
 use crate::cluster::{Evidence, Snapshot, stateful_set_deadlock};
+use crate::id::ProcessId;
 use crate::record::Record;
 use crate::recorded_run::faults::Faults;
 
@@ -24,6 +25,8 @@ pub(super) struct Runner<'a> {
     pub(super) step: String,
     /// The values of `{{NAME}}` that were picked during the run.
     pub(super) picked: BTreeMap<String, String>,
+    /// The step and the shell of each `keeps-running` command. The shell is a child that is reaped after the steps.
+    pub(super) must_keep_running: Vec<(String, ProcessId)>,
 }
 
 impl Runner<'_> {

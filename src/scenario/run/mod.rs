@@ -40,7 +40,7 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
 
     record.zero();
     let mut steps =
-        Steps::new(Runner { context, record, cancel, faults, guard, step: String::new(), picked: BTreeMap::new() });
+        Steps::new(Runner { context, record, cancel, faults, guard, step: String::new(), picked: BTreeMap::new(), must_keep_running: Vec::new() });
     let mut work_files = WorkFiles::default();
     let (result, mut cleanup_errors) = thread::scope(|scope| {
         let healing = start_in(scope, || faults.heal_on_cancel(&finished));

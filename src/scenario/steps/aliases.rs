@@ -58,6 +58,7 @@ impl Resolver {
         }
         let check = || {
             ensure!(!runner.cancel.is_cancelled(), "interrupted");
+            runner.require_running_commands()?;
             runner.check_health(Evidence::Active, &[])
         };
         let mut aliases = match Role::resolve(&roles, &context.cluster, step_seed(context.plan.seed), limit, check)? {

@@ -36,11 +36,14 @@ struct BackgroundStep {
 }
 
 impl Background {
-    pub(super) fn start(&mut self, runner: &Runner, run: &Run, name: Option<&str>) -> Result<()> {
+    pub(super) fn start(&mut self, runner: &mut Runner, run: &Run, name: Option<&str>) -> Result<()> {
         let mut command =
             StepCommand::start(runner.context, runner.guard, &run.command, run.node.as_deref(), run.is_shown)?;
         if let Some(time) = run.within {
             command.job.kill_after(time.0)?;
+        }
+        if run.keeps_running {
+            runner.must_keep_running.push((runner.step.clone(), command.job.session()));
         }
         let name = name.map(str::to_owned);
         // A hang is not an exit, so `any-exit` accepts one only beside a check of the output.
@@ -82,7 +85,7 @@ impl Background {
 
         for (step, run_time) in awaited {
             while !step.command.job.has_ended()? && step.command.job.run_time() < run_time {
-                if !runner.cancel.sleep(POLL_INTERVAL) {
+                if !runner.sleep(POLL_INTERVAL)? {
                     return Ok(());
                 }
             }

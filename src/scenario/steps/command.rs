@@ -11,6 +11,7 @@ use crate::cleanup::job::Job;
 use crate::cleanup::step_processes::{self, Errors};
 use crate::lab;
 use crate::linux::file::reopen;
+use crate::linux::process::child::poll_until;
 use crate::linux::process::output;
 use crate::linux::process::output::unnamed_file;
 use crate::mask::mask;
@@ -173,7 +174,17 @@ impl Runner<'_> {
     /// Runs a command until it exits, and kills it after `timeout`.
     pub(super) fn run_command(&self, command: &str, node: Option<&str>, timeout: Duration) -> Result<StepCommand> {
         let mut command = StepCommand::start(self.context, self.guard, command, node, false)?;
-        command.job.wait(timeout, self.cancel)?;
+        let deadline = command.job.started + timeout;
+        let is_run_over = || self.cancel.is_cancelled() || self.require_running_commands().is_err();
+        poll_until(deadline, || is_run_over() || !matches!(command.job.has_ended(), Ok(false)));
+
+        // Kills the command if it still runs.
+        if command.job.wait(Duration::ZERO, self.cancel)?.is_none()
+            && let Err(exit) = self.require_running_commands()
+        {
+            command.record(&self.step, self.record);
+            return Err(exit);
+        }
         Ok(command)
     }
 

@@ -45,7 +45,7 @@ impl Runner<'_> {
         let verdict = loop {
             let left = if within.is_zero() { COMMAND_TIMEOUT } else { within.saturating_sub(start.elapsed()) };
             let verdict = self.evaluate(test, steady, left)?;
-            if verdict.is_ok() || start.elapsed() >= within || !self.cancel.sleep(POLL_INTERVAL) {
+            if verdict.is_ok() || start.elapsed() >= within || !self.sleep(POLL_INTERVAL)? {
                 break verdict;
             }
             previous = verdict.err();
@@ -86,7 +86,7 @@ impl Runner<'_> {
             }
             Test::Running(names) => {
                 let earlier = cluster.resolve(|node| names.contains(&node.name))?;
-                self.cancel.sleep(MIN_UPTIME);
+                self.sleep(MIN_UPTIME)?;
                 let problem = |(earlier, now): (&ResolvedNode, ResolvedNode)| match now.require_running() {
                     Err(error) => Some(format!("{error:#}")),
                     Ok(()) if earlier.facts.namespace == now.facts.namespace => None,

@@ -5,6 +5,7 @@ mod background;
 mod command;
 mod condition;
 mod effects;
+mod keeps_running;
 mod pick;
 mod real_failures;
 mod restart;
@@ -20,6 +21,7 @@ use anyhow::{Result, anyhow};
 
 use self::aliases::{Resolved, Resolver};
 use self::background::Background;
+use self::keeps_running::EarlyExit;
 use self::storm_evidence::{Miss, StormEvidence};
 use super::file::describe;
 use super::file::expand::PlannedStep;
@@ -73,14 +75,28 @@ impl<'a> Steps<'a> {
     }
 
     pub(super) fn run_all(&mut self) -> Result<(), Failure> {
+        match self.run_plan() {
+            Err(Failure::Error(error)) if is_of::<EarlyExit>(&error) => {
+                // These faults are cut short, so they may not have had time for a hit.
+                for (step, _) in self.runner.faults.in_effect() {
+                    self.runner.faults.waive(&step, Waiver::Hits);
+                }
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    fn run_plan(&mut self) -> Result<(), Failure> {
         let start = Instant::now();
         let mut early_recovery = None;
         for planned in &self.runner.context.plan.steps {
             let step = &planned.step;
-            let late = step.at.map(|at| {
-                self.sleep(step, at.saturating_sub(start.elapsed()));
-                start.elapsed().saturating_sub(at)
-            });
+            let mut late = None;
+            if let Some(at) = step.at {
+                while self.pause(step, start + at)? {}
+                late = Some(start.elapsed().saturating_sub(at));
+            }
             if self.runner.cancel.is_cancelled() {
                 return Ok(());
             }
@@ -140,16 +156,11 @@ impl<'a> Steps<'a> {
         step.while_running && self.background.has_ended()
     }
 
-    /// Wakes early after a signal, or if the step becomes obsolete.
-    fn sleep(&mut self, step: &Step, duration: Duration) {
-        let deadline = Instant::now() + duration;
-        while self.pause(step, deadline) {}
-    }
-
-    /// Sleeps for one poll interval. Returns false once the wait for `deadline` is over.
-    fn pause(&mut self, step: &Step, deadline: Instant) -> bool {
+    /// Sleeps for one poll interval. Returns false once the wait for `deadline` is over, after a signal, or if the
+    /// step is obsolete.
+    fn pause(&mut self, step: &Step, deadline: Instant) -> Result<bool> {
         let left = deadline.saturating_duration_since(Instant::now());
-        !left.is_zero() && !self.is_obsolete(step) && self.runner.cancel.sleep(left.min(POLL_INTERVAL))
+        Ok(!left.is_zero() && !self.is_obsolete(step) && self.runner.sleep(left.min(POLL_INTERVAL))?)
     }
 
     /// Waits for the step's `for`, which counts from `start`.
@@ -158,7 +169,7 @@ impl<'a> Steps<'a> {
         let deadline = start + duration;
         loop {
             self.storm.check_route(&self.background.sessions())?;
-            if !self.pause(step, deadline) {
+            if !self.pause(step, deadline)? {
                 break;
             }
         }
@@ -212,6 +223,7 @@ impl<'a> Steps<'a> {
     }
 
     fn execute(&mut self, step: &Step) -> Result<(), Failure> {
+        self.runner.require_running_commands()?;
         self.runner.require_route(&step.action)?;
         match &step.action {
             Action::Wait(condition) => self.condition(step, condition, condition.within.unwrap_or(DEFAULT_WAIT)),
@@ -278,11 +290,11 @@ impl<'a> Steps<'a> {
                 Ok(())
             }
             Action::Restart(restart) => self.runner.restart(restart),
-            Action::Run(run) if run.background => Ok(self.background.start(&self.runner, run, step.name.as_deref())?),
+            Action::Run(run) if run.background => Ok(self.background.start(&mut self.runner, run, step.name.as_deref())?),
             Action::Run(run) => self.runner.run(run),
             Action::Probe(probe) => self.runner.probe(probe)?.map(drop).map_err(Failure::Unmet),
             Action::Sleep(sleep) => {
-                self.runner.cancel.sleep(sleep.least);
+                self.runner.sleep(sleep.least)?;
                 Ok(())
             }
             Action::Pick(pick) => Ok(self.runner.pick(pick, &self.background)?),

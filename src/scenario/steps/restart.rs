@@ -176,7 +176,7 @@ impl Runner<'_> {
             if timed_out && let Some(deadlock) = self.stateful_set_deadlock() {
                 return Err(Failure::Deadlock(deadlock));
             }
-            if timed_out || !self.cancel.sleep(POLL_INTERVAL) {
+            if timed_out || !self.sleep(POLL_INTERVAL)? {
                 return Err(Failure::Unmet(format!(
                     "{node} started, but timed out after {within:.1} s waiting until it {ready} ({reason})"
                 )));

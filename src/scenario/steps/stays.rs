@@ -26,7 +26,7 @@ impl Runner<'_> {
             if let Some(verdict) = gaps.add_check(began, start.elapsed(), result) {
                 return Ok(verdict);
             }
-            if !self.cancel.sleep(POLL_INTERVAL) {
+            if !self.sleep(POLL_INTERVAL)? {
                 return Ok(Err("interrupted".into()));
             }
         }

@@ -55,12 +55,12 @@ impl Runner<'_> {
                 "the command has not connected to a member's client port within {} s",
                 CONNECT_TIMEOUT.as_secs()
             );
-            ensure!(self.cancel.sleep(POLL_INTERVAL), "interrupted");
+            ensure!(self.sleep(POLL_INTERVAL)?, "interrupted");
         }
-        ensure!(self.cancel.sleep(SETTLE_TIME), "interrupted");
+        ensure!(self.sleep(SETTLE_TIME)?, "interrupted");
 
         let before = read_connections(session, &members)?;
-        ensure!(self.cancel.sleep(MEASURE_TIME), "interrupted");
+        ensure!(self.sleep(MEASURE_TIME)?, "interrupted");
         let after = read_connections(session, &members)?;
 
         let traffic = traffic_by_member(&before, &after);

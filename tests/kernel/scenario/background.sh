@@ -88,6 +88,31 @@ test_a_command_that_must_keep_running_fails_by_any_exit() {
   says "keeps-running needs background"
 }
 
+test_no_step_keeps_waiting_after_a_command_that_must_keep_running_has_exited() {
+  nodes 1 'check.command = "true"'
+  printf '%s\n' "until grep -q '\"step\":\"3\"' o/events.jsonl; do sleep 0.05; done" 'sleep 0.2' 'exit 5' >server
+  while read -r step; do
+    rm -rf o
+    printf '%s\n' 'steps = [' '{ fault = "dead-host 10.0.0.9 --node n1" },' "{ $(background 'sh server' 'keeps-running = true') }," \
+      "{ $step }," '{ run.command = "touch later" }]' "$(cat nodes.toml)" >scenario.toml
+    ends 3 timeout "$DEADLINE" playdead run scenario.toml --privileged --out o
+    says "FAILED step 2, sh server: exit code 5, expected it to keep running" "because the command of step 2 has exited"
+    [ "$(grep -c ^FAILED <<<"$said")" = 2 ] || fail "$said"
+    [ ! -e later ]
+  done <<END
+wait = { command = "false", within = "1h" }
+wait = { command = "sleep 987", within = "1h" }
+wait = { no-quorum = "n1", within = "1h" }
+expect = { command = "true", stays = "1h" }
+sleep = "1h"
+run = { command = "sleep 987", within = "1h" }
+fault = "dead-host 10.0.0.8 --node n1", for = "1h"
+END
+  ends 3 scenario "$(background 'sleep 987' 'exit = 0, within = "1h"')" "$(background 'sleep 0.2' 'keeps-running = true')"
+  says "expected it to keep running"
+  not pgrep -fx 'sleep 987'
+}
+
 # tier: slow
 test_a_strict_command_with_any_exit_must_exit_even_if_its_output_is_checked() {
   ends 0 scenario "$(background 'echo up; sleep 987' 'any-exit = true, output = "up", within = "3s"')" 'sleep = "0s"'

@@ -46,7 +46,8 @@ test_the_only_connected_member_is_found_although_another_program_is_busy() {
 test_an_unclear_member_is_not_guessed() {
   ends 1 pick_for 'bash -c "sleep 987 3<>/dev/tcp/10.0.0.1/7000 4<>/dev/tcp/10.0.0.2/7000"'
   says "cannot tell which member the command uses (bytes received in 3 s: 0 from n1, 0 from n2)"
-  ends 1 pick_for true
+  ends 1 scenario "name = 'app', run = { background = true, command = 'true' }" 'pick = { as = "member", used-by = "app" }' \
+    'run.command = "echo {{member}} >picked"'
   says "the command has exited"
   [ ! -e picked ]
 

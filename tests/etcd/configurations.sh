@@ -50,6 +50,25 @@ test_a_cluster_without_the_gateway_has_a_quorum() {
   isolate_the_leader
 }
 
+test_without_the_gateway_or_a_known_peer_port_the_error_names_both_cures() {
+  hosts 1
+  nodes 1 'check = "etcd"'
+  printf '%s\n' 'name: m1' 'data-dir: /run/m1' 'enable-grpc-gateway: false' 'initial-cluster: m1=http://10.0.0.1:7001' \
+    {listen,advertise}'-client-urls: http://10.0.0.1:2379' {listen,initial-advertise}'-peer-urls: http://10.0.0.1:7001' >etcd.yaml
+  spawn 1 etcd etcd --config-file etcd.yaml
+  becomes "n1:yes/yes"
+  for command in quorum 'dead-host --dry-run'; do
+    ends 1 playdead $command etcd://10.0.0.1:2379
+    says 'JSON gateway is off' 'set enable-grpc-gateway to true' --nodes
+  done
+
+  signal KILL 1
+  eventually has_no_listener 1
+  sed -i s/false/true/ etcd.yaml
+  spawn 1 etcd etcd --config-file etcd.yaml
+  becomes "m1:yes/yes" etcd://10.0.0.1:2379
+}
+
 # tier: slow
 test_a_learner_does_not_count() {
   hosts 4

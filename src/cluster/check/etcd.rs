@@ -24,6 +24,7 @@ use super::http_client::{Response, get, post};
 const DEFAULT_PEER_PORT: u16 = 2380;
 /// The gateway's status for "no leader", "leader changed" and "request timed out".
 const UNAVAILABLE: u16 = 503;
+const NOT_FOUND: u16 = 404;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 pub(super) struct Etcd;
@@ -201,7 +202,17 @@ impl<'a> Client<'a> {
     }
 
     pub(crate) fn members(&mut self, own_id: &str) -> Result<Vec<Member>, QueryError> {
-        self.gateway_members().or_else(|error| self.peer_port_members(own_id).ok_or(error))
+        let error = match self.gateway_members() {
+            Ok(members) => return Ok(members),
+            Err(error) => error,
+        };
+        match (self.peer_port_members(own_id), error) {
+            (Some(members), _) => Ok(members),
+            (None, QueryError::Unexpected(reason)) => {
+                Err(QueryError::Unexpected(format!("{reason}, or list the members in a file for --nodes")))
+            }
+            (None, error) => Err(error),
+        }
     }
 
     /// Without the gateway, only the peer port has the list. That port is guessed, so the list must contain `own_id`.
@@ -222,7 +233,9 @@ impl<'a> Client<'a> {
         struct List {
             members: Vec<Member>,
         }
-        parse(&self.call("/v3/cluster/member/list", "{}")?).map(|List { members }| members)
+        let response = self.call("/v3/cluster/member/list", "{}")?;
+        require_gateway(&response)?;
+        parse(&response).map(|List { members }| members)
     }
 
     fn quorum(&mut self) -> Result<Quorum, QueryError> {
@@ -266,7 +279,9 @@ impl<'a> Client<'a> {
     }
 
     pub(crate) fn request(&mut self, path: &str, body: &Value) -> Result<Value, QueryError> {
-        parse(&self.call(path, &body.to_string())?)
+        let response = self.call(path, &body.to_string())?;
+        require_gateway(&response)?;
+        parse(&response)
     }
 
     /// Sends a gateway request, and logs in if the server demands it.
@@ -308,6 +323,18 @@ impl<'a> Client<'a> {
 
 fn parse<T: DeserializeOwned>(response: &Response) -> Result<T, QueryError> {
     if response.status == 200 { response.json() } else { Err(QueryError::Unexpected(refusal(response))) }
+}
+
+/// Only for a server that is known to be etcd. The gateway's own 404, as for an unknown lease, is JSON.
+fn require_gateway(response: &Response) -> Result<(), QueryError> {
+    if response.status != NOT_FOUND || response.json::<IgnoredAny>().is_ok() {
+        return Ok(());
+    }
+    // etcd 3.4 turns the gateway on by default only if it has no configuration file.
+    Err(QueryError::Unexpected(format!(
+        "etcd's JSON gateway is off ({}); set enable-grpc-gateway to true in etcd's configuration",
+        response.summary()
+    )))
 }
 
 fn refusal(response: &Response) -> String {

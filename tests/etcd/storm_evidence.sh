@@ -62,3 +62,15 @@ test_a_storm_fails_if_etcd_is_out_of_space() {
 test_a_storm_fails_if_etcd_without_the_gateway_is_out_of_space() {
   runs_out_of_space "NOSPACE or CORRUPT" --enable-grpc-gateway=false
 }
+
+# tier: slow
+test_a_storm_on_two_clusters_injects_nothing_until_one_is_left_out() {
+  hosts 2
+  nodes 2 'check = "etcd"'
+  for i in 1 2; do start_etcd $i 2 --initial-cluster m$i=http://10.0.0.$i:2380; done
+  eventually sh -c 'playdead quorum --nodes nodes.toml | grep "not in the same cluster"'
+  ends 3 storm --nodes nodes.toml --quiet-end 1s
+  says "unhealthy before the storm" "not in the same cluster" "--check NAME=none"
+  not grep '"event":"fault"' o/events.jsonl
+  ends 0 storm --nodes nodes.toml --check n2=none --quiet-end 60s --no-require-hits -- sh -c "$until_healed"
+}

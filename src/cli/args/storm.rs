@@ -9,7 +9,7 @@ use clap::builder::EnumValueParser;
 use super::list::Trimmed;
 use super::run::PlayArgs;
 use super::strict;
-use crate::fault::time::duration;
+use crate::fault::time::{duration, pause};
 use crate::scenario::StormKind;
 
 #[derive(Debug, Clone, Args)]
@@ -48,7 +48,9 @@ pub(crate) struct StormArgs {
     /// playdead creates `$PLAYDEAD_WORK/quiet` to tell COMMAND to verify its results. If the cluster does not recover
     /// within this period, playdead exits with 3. If COMMAND is still running afterwards, it receives SIGTERM and the
     /// storm fails.
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
+    ///
+    /// The storm also waits this long for a healthy cluster before it starts. 0s skips both checks.
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = pause)]
     pub(crate) quiet_end: Duration,
     /// Run COMMAND in this node's network namespace.
     #[arg(long, value_name = "NODE", requires = "command")]

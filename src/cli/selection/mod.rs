@@ -137,8 +137,10 @@ fn needs_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
     match verb {
         Verb::Partition(args) => args.lab.is_none(),
         Verb::Quorum(args) => args.lab.is_none() && (args.endpoints.is_empty() || names_node),
+        // A storm searches later, unless the nodes are needed here for `--check`.
+        Verb::Storm(args) => args.play.lab.is_none() && !place.checks.check.is_empty(),
         // A session reads no files, and a scenario searches only if it has no nodes.
-        Verb::Session(_) | Verb::Run(_) | Verb::Storm(_) => false,
+        Verb::Session(_) | Verb::Run(_) => false,
         verb => names_node || verb.named_peers().iter().any(|peer| matches!(peer.host, Host::Name(_))),
     }
 }

@@ -260,6 +260,11 @@ impl ScenarioContext {
         Ok(self.cluster.expand_groups(&names.0))
     }
 
+    /// Whether a lab provides the nodes.
+    pub(super) fn is_lab(&self) -> bool {
+        self.lab.is_some()
+    }
+
     /// Whether `name` is a node. A lab's switch and router count as nodes here.
     pub(super) fn is_node(&self, name: &str) -> bool {
         let is_in_lab = |lab: &str| lab::find(Some(lab), name).ok().flatten().is_some();

@@ -29,23 +29,33 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
     context.work.create(guard, &context.privilege)?;
     leftovers::clean_up(context, record)?;
     context.take_baseline(cancel)?;
+    let run_context = RunContext::new(&context.cluster);
+    let faults = &Faults::new(&run_context, record, cancel)?;
+    let mut steps = Steps::new(Runner {
+        context,
+        record,
+        cancel,
+        faults,
+        guard,
+        step: String::new(),
+        picked: BTreeMap::new(),
+        must_keep_running: Vec::new(),
+    });
+    let start_check = steps.check_storm_start();
+
     let mut captures = if pcap { capture::start(context, record, guard)? } else { Vec::new() };
     let telemetry = &context.scenario.telemetry;
     let is_watched = telemetry.on && context.cluster.members().next().is_some();
     let watch = is_watched.then(|| Watch::begin(context, telemetry, record, cancel)).transpose()?;
     let logs = Logs::mark(context);
     let finished = CancelToken::new();
-    let run_context = RunContext::new(&context.cluster);
-    let faults = &Faults::new(&run_context, record, cancel)?;
 
     record.zero();
-    let mut steps =
-        Steps::new(Runner { context, record, cancel, faults, guard, step: String::new(), picked: BTreeMap::new(), must_keep_running: Vec::new() });
     let mut work_files = WorkFiles::default();
     let (result, mut cleanup_errors) = thread::scope(|scope| {
         let healing = start_in(scope, || faults.heal_on_cancel(&finished));
         let watching = watch.map(|watch| start_in(scope, || watch.run(&finished)));
-        let result = steps.run_all();
+        let result = start_check.and_then(|()| steps.run_all());
         let mut cleanup = vec![steps.take_background_results(), faults.heal(|_| true), steps.end_background()];
         work_files = WorkFiles::open(&context.work, &context.privilege, record);
         cleanup.push(restore(context, record, guard, cancel));

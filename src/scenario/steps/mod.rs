@@ -13,6 +13,7 @@ mod route;
 mod stays;
 mod stopwatch;
 mod storm_evidence;
+mod storm_start;
 mod used_member;
 
 use std::time::{Duration, Instant};
@@ -290,7 +291,9 @@ impl<'a> Steps<'a> {
                 Ok(())
             }
             Action::Restart(restart) => self.runner.restart(restart),
-            Action::Run(run) if run.background => Ok(self.background.start(&mut self.runner, run, step.name.as_deref())?),
+            Action::Run(run) if run.background => {
+                Ok(self.background.start(&mut self.runner, run, step.name.as_deref())?)
+            }
             Action::Run(run) => self.runner.run(run),
             Action::Probe(probe) => self.runner.probe(probe)?.map(drop).map_err(Failure::Unmet),
             Action::Sleep(sleep) => {

@@ -153,9 +153,8 @@ test_a_storm_on_tcp_checks_waits_for_liveness() {
   nodes 2 'check = "tcp", client-port = 8080'
   storm="playdead storm --nodes nodes.toml --every 500ms --for 2s --no-require-hits"
   ends 0 $storm --quiet-end 60s
-  signal KILL 2
-  ends 3 $storm --quiet-end 100ms
-  says "n2 is not live"
+  ends 3 $storm --quiet-end 100ms --privileged -- sh -c "kill -KILL $(cat /run/n2.pid); sleep 1"
+  says "FAILED step" "n2 is not live"
 }
 
 # tier: slow

@@ -87,8 +87,8 @@ test_a_storm_without_a_command_fails_if_every_fault_was_overdue() {
     eventually curl -so /dev/null 10.0.0.$i
   done
   "$PLAYDEAD" storm $options --every 4s --for 5s >log 2>&1 &
-  # The first two requests come before the storm's clock starts.
-  is_under_way() { [ "$(grep -c GET /run/n1-http.log)" -ge 4 ]; }
+  # The requests of the first checks come before the storm's clock starts.
+  is_under_way() { [ "$(grep -c GET /run/n1-http.log)" -ge 6 ]; }
   eventually is_under_way
   kill -STOP $!
   sleep 7
@@ -112,6 +112,27 @@ test_a_storm_fails_if_a_fault_matched_no_packet() {
   ends 7 storm --every 1s -- sh -c "$one_fault; exit 7"
   for host in 1 2; do spawn "$host" ping ping -i 0.01 "10.0.0.$((3 - host))"; done
   ends 0 storm --every 1s --for 4s
+}
+
+test_a_storm_starts_only_on_a_healthy_cluster() {
+  nodes 2 'check.command = "test -e up"'
+  sed -i '1s/test -e up/true/' nodes.toml
+  mv nodes.toml playdead.toml
+  short_storm() { playdead storm --privileged --every 10m --quiet-end "$@" -- touch ran; }
+  ends 3 short_storm 1ms --out o
+  says "FAILED the cluster was unhealthy before the storm, so no fault was injected: n2 has no quorum" "--check NAME=none"
+  junit_fails_with "unhealthy before the storm"
+  [ ! -e ran ]
+
+  ends 3 short_storm 60s --check n2=none
+  rm ran
+  ends 3 short_storm 0s
+  rm ran
+
+  (eventually grep -q 'waiting up to' late/events.jsonl && touch up) &
+  ends 3 short_storm 10m --out late
+  says "waiting up to" "COMMAND exited before the first fault"
+  rm ran
 }
 
 test_the_record_has_the_command_that_replays_the_storm() {

@@ -15,7 +15,7 @@ mod missed;
 pub(super) mod moving_addresses;
 mod multicast;
 mod own_host;
-mod peers;
+pub(super) mod peers;
 pub(super) mod process;
 mod routes;
 pub(super) mod routing;

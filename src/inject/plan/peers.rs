@@ -99,7 +99,11 @@ fn own_addresses(snapshot: &Snapshot) -> Result<PeerIndex> {
 }
 
 /// Removes the excepted hosts, so that later steps do not treat them as dead machines, gateways or processes.
-fn without_excepted(peers: &[ResolvedPeer], except: &[ResolvedPeer], with: &[IpNet]) -> Result<Vec<ResolvedPeer>> {
+pub(in crate::inject) fn without_excepted(
+    peers: &[ResolvedPeer],
+    except: &[ResolvedPeer],
+    with: &[IpNet],
+) -> Result<Vec<ResolvedPeer>> {
     let hosts = PeerIndex::new(except.iter().filter(|one| one.ports.is_none()));
     let merged = PeerIndex::new(&disjoint(except.iter()));
     let mut peers: Vec<_> = peers.iter().flat_map(|peer| split(peer, &hosts)).collect();

@@ -2,20 +2,19 @@
 //! whole host.
 
 pub(super) mod fallback;
+mod lockout;
 
-use std::fmt::Display;
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
-use anyhow::{Error, Result, bail};
+use anyhow::{Result, bail};
 use jiff::Timestamp;
 
+use self::lockout::Lockout;
 use super::fault_plan::{FaultPlan, FaultPlans, stamp};
 use crate::error::Usage;
 use crate::fault::partition::shares::NodeFacts;
-use crate::fault::{
-    Fault, Gateway, Kind, Overrides, ProgramScope, ResolvedPeer, SocketOwner, in_place, is_single, without_zone,
-};
+use crate::fault::{Fault, Gateway, Kind, Overrides, ProgramScope, ResolvedPeer, SocketOwner, in_place, is_single};
 use crate::id::ProcessId;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
 use crate::inject::plan::routing;
@@ -24,7 +23,6 @@ use crate::linux::net::ssh_logins;
 use crate::linux::netlink::sockets::Socket;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
-use crate::shell;
 
 /// Documentation addresses (RFC 5737, RFC 3849), used to look up the default routes.
 const BEHIND_DEFAULT_ROUTE: [&str; 2] = ["198.51.100.1", "2001:db8::1"];
@@ -113,7 +111,7 @@ pub(crate) fn check_remote_lockout(node: &NodeFacts, fault: &Fault) -> Result<()
 
     let mut logins = ssh_logins::connections(&Snapshot::of(&here))?;
     logins.retain(|login| !login.remote.ip().is_loopback() && node.has_address(&login.remote.ip()));
-    check_logins(&logins, fault)
+    cut_logins(&logins, fault).refuse(fault)
 }
 
 /// docs/daemonset.yaml sets the variable, because a fault in playdead's own pod affects nothing.
@@ -150,35 +148,34 @@ fn check_lockout(snapshot: &Snapshot, fault: &Fault) -> Result<()> {
     if logins.is_empty() {
         return Ok(());
     }
-    check_logins(&logins, fault)?;
+    let mut lockout = cut_logins(&logins, fault);
 
     // A companion affects only the NATed connections of another namespace.
     if fault.name.is_companion() {
-        return Ok(());
+        return lockout.refuse(fault);
     }
     for login in &logins {
         if let Some(gateway) = cut_gateway(snapshot, fault, login)? {
-            return Err(login_lockout(login, fault, &format!(", which is routed through {gateway}")));
+            lockout.add_login(login, Some(gateway));
         }
     }
-    check_prefixes(snapshot, fault)
+    add_hosts_in_prefixes(snapshot, fault, &mut lockout)?;
+    lockout.refuse(fault)
 }
 
-/// Refuses a prefix that contains a default gateway or a name server.
-fn check_prefixes(snapshot: &Snapshot, fault: &Fault) -> Result<()> {
-    let servers = name_servers();
-
+/// Adds the default gateways and name servers that a prefix contains.
+fn add_hosts_in_prefixes(snapshot: &Snapshot, fault: &Fault, lockout: &mut Lockout) -> Result<()> {
     for address in BEHIND_DEFAULT_ROUTE.iter().filter_map(|address| address.parse().ok()) {
         let Some(gateway) = snapshot.gateway_to(address)? else { continue };
         // Only an exception without ports spares port 0, and only such an exception keeps a gateway routing.
         if is_cut_by_prefix(fault, SocketAddr::new(gateway, 0)) {
-            return Err(lockout(fault, &format!("the default gateway {gateway}"), gateway));
+            lockout.add_host("default gateway", gateway);
         }
     }
 
-    for server in servers {
+    for server in name_servers() {
         if is_cut_by_prefix(fault, SocketAddr::new(server, DNS_PORT)) {
-            return Err(lockout(fault, &format!("the name server {server}"), server));
+            lockout.add_host("name server", server);
         }
     }
     Ok(())
@@ -205,16 +202,19 @@ fn check_own_logins(snapshot: &Snapshot, fault: &Fault, program: &Program) -> Re
     }
 }
 
-fn check_logins(logins: &[Socket], fault: &Fault) -> Result<()> {
+fn cut_logins(logins: &[Socket], fault: &Fault) -> Lockout {
+    let mut lockout = Lockout::default();
     // `hush` drops only packets that end a connection.
     if !fault.kind.properties().disrupts_traffic {
-        return Ok(());
+        return lockout;
     }
 
-    match logins.iter().find(|login| fault.is_about(login.local, login.remote)) {
-        Some(login) => Err(login_lockout(login, fault, "")),
-        None => Ok(()),
+    for login in logins {
+        if fault.is_about(login.local, login.remote) {
+            lockout.add_login(login, None);
+        }
     }
+    lockout
 }
 
 /// The dead gateway that carries the login, if any. The rules match its MAC address, so the login's next hop can be any
@@ -238,22 +238,9 @@ fn is_next_hop(gateway: &Gateway, next_hop: IpAddr, next_hop_mac: Option<&[u8]>)
     gateway.address == next_hop || (is_same_family && is_same_mac)
 }
 
-fn login_lockout(Socket { local, remote, .. }: &Socket, fault: &Fault, detail: &str) -> Error {
-    // `--except` does not accept the zone of a link-local address.
-    let exception = without_zone(*local);
-    lockout(fault, &format!("the SSH connection from {remote} to {local}{detail}"), exception)
-}
-
-/// `exception` is a value for `--except` that would spare the victim. Partitions do not have that option.
-fn lockout(fault: &Fault, victim: &str, exception: impl Display) -> Error {
-    let option = shell::option("--except", exception.to_string());
-    let example = if fault.is_share() { String::new() } else { format!(" (e.g. {option})") };
-    Usage(format!("this fault would cut off {victim}; narrow the fault{example}, or use --allow-lockout")).into()
-}
-
-fn is_in_prefix(peer: &ResolvedPeer, address: IpAddr) -> bool {
-    let peer = peer.whole();
-    peer.ports.is_none() && !is_single(&peer.net) && peer.net.contains(&address)
+/// The planner splits a prefix into parts, which leave out the target's own addresses.
+fn is_in_prefix(part: &ResolvedPeer, address: IpAddr) -> bool {
+    part.ports.is_none() && !is_single(&part.whole().net) && part.net.contains(&address)
 }
 
 fn name_servers() -> Vec<IpAddr> {

@@ -283,6 +283,39 @@ test_every_entry_point_accepts_exceptions() {
   has_no_rules
 }
 
+# As under Vagrant with VirtualBox, the login comes from the default gateway, and the name server is beside it.
+test_the_advice_of_the_lockout_guard_works_when_it_is_followed() {
+  source "$TESTS/kernel/filters/helpers.sh"
+  printf 'nameserver %s\n' 10.0.0.1 10.0.0.2 fd00::2 >resolv.conf
+  mount --bind resolv.conf /etc/resolv.conf
+  ip netns exec n3 /usr/bin/python3 -c '
+import socket, signal
+logins = [socket.create_connection((net + "1", 22), source_address=(net + "3", 5000)) for net in ("10.0.0.", "fd00::")]
+signal.pause()' &
+  eventually sh -c 'ip netns exec n1 ss -Htn state established | grep "fd00::3]:5000"'
+  as_login() { SSH_CONNECTION="${net}3 5000 ${net}1 22" ip netns exec n1 playdead "$@"; }
+
+  while read -r net prefix advice; do
+    for kind in unreachable dead-host 'lossy --percent 100'; do
+      ends 2 as_login $kind $prefix --for 1m
+      says "the default gateway ${net}3 and the name server ${net}2" "(e.g. --except $advice)"
+      exceptions=${advice//\'/}
+      ends 0 as_login $kind $prefix --except "$exceptions" --no-require-hits --privileged -- \
+        ip netns exec n3 /usr/bin/python3 client.py echo "${exceptions%%,*}"
+    done
+  done <<END
+10.0.0. 10.0.0.0/8 10.0.0.1:22,10.0.0.3,10.0.0.2
+fd00:: fd00::/8 '[fd00::1]:22,fd00::3,fd00::2'
+END
+
+  # These exceptions would leave nothing to affect.
+  net=10.0.0.
+  for fault in {dead-host,dead-process}' 10.0.0.1:22' 'dead-host 10.0.0.2/31' 'dead-host 10.0.0.0/8 --with 10.0.0.3'; do
+    ends 2 as_login $fault --for 1m
+    says "; narrow the fault, or use --allow-lockout"
+  done
+}
+
 # tier: slow
 test_the_lockout_guard_applies_to_both_selectors_and_to_the_gateway() {
   source "$TESTS/kernel/filters/helpers.sh"

@@ -104,12 +104,12 @@ func (s *Session) Close() error {
 }
 
 // Inject injects a fault such as "dead-host" or "unreachable:net"; docs/look-up/session.md lists the kinds. Peers use
-// the command-line syntax: "10.0.0.12", "db1:5432", "10.0.0.0/24", "postgres://app@db1/app". With a Container, Pod or
-// Pid, the peer Self is that target itself.
+// the command-line syntax: "10.0.0.12", "db1:5432", "10.0.0.0/24", "postgres://app@db1/app". With a Container, Pod,
+// Pid or Netns, the peer Self is that target itself.
 func (s *Session) Inject(kind string, peers []string, options ...Option) (*Fault, error) {
 	// An empty list that was not intended must not select the whole target.
 	if len(peers) == 0 {
-		return nil, errors.New("the list of peers is empty; use Self for the Container, Pod or Pid itself")
+		return nil, errors.New("the list of peers is empty; use Self for the Container, Pod, Pid or Netns itself")
 	}
 	if len(peers) == 1 && peers[0] == Self {
 		peers = []string{}

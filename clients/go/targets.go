@@ -1,7 +1,7 @@
 package playdead
 
-// Self is the peer that stands for the Container, Pod or Pid of a fault, which then fails for all its clients. The
-// peer ":5432" stands for one of its ports, or without a target for a server in the session's namespace.
+// Self is the peer that stands for the Container, Pod, Pid or Netns of a fault, which then fails for all its clients.
+// The peer ":5432" stands for one of its ports, or without a target for a server in the session's namespace.
 const Self = "<self>"
 
 // Target is an Option that selects a network namespace: Netns, Container, Pod or Pid. A request takes at most one.

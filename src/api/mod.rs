@@ -71,8 +71,8 @@ impl From<anyhow::Error> for Error {
 /// The result type of this library.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// The peer that stands for the targeted container, pod or process, so that all of its clients are affected. A
-/// process fault covers all ports that it listens on. For one port, use a peer such as `":5432"`.
+/// The peer that stands for the targeted container, pod, process or namespace, so that all of its clients are
+/// affected. A process fault covers all ports that it listens on. For one port, use a peer such as `":5432"`.
 ///
 /// ```no_run
 /// # fn main() -> playdead::Result<()> {

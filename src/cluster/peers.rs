@@ -127,7 +127,7 @@ pub(crate) fn socket_addresses(target: &NetnsTarget, peers: &[PeerSpec]) -> Resu
             let single = text.trim_end_matches(&format!("-{}", ports.last));
             bail!(Usage(format!("cannot probe the port range {text}; use a single port, e.g. {single}")));
         }
-        if peer.host == Host::Itself && !target.origin.can_be_own_peer() {
+        if peer.host == Host::Itself && target.origin.is_plain() {
             found.extend(
                 server_addresses(&target.label, &Snapshot::of(&target.ns), ports)?
                     .into_iter()

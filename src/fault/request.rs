@@ -157,7 +157,7 @@ pub fn parse_names_or_peers(text: &str) -> Result<Vec<String>, String> {
 impl FaultRequest {
     /// The error if the fault has neither a peer nor a target that can fail itself.
     pub(crate) const NO_PEER: &str = "at least one peer is required; to make the target itself fail, use \
-         --container NAME, --pod, --pid or --node";
+         --container NAME, --pod, --pid, --netns or --node";
 
     /// Creates a request that affects all traffic of the peers until it is healed.
     pub fn new(kind: Kind, peers: Vec<PeerSpec>) -> Self {

@@ -153,12 +153,6 @@ fn as_peers(cluster: &Cluster, node: &Node, ports: Option<Ports>, needs_port: bo
     if node.ports().is_empty() && node.via().is_some() {
         bail!(Usage(format!("cannot list the ports of remote node {}; name the port as :PORT", node.name)));
     }
-    if node.ports().is_empty() && cluster.target(&node.name).is_ok_and(|target| !target.origin.can_be_own_peer()) {
-        let name = &node.name;
-        bail!(Usage(format!(
-            "node {name} has no known port; name one as the peer, e.g. {name}:PORT, or set its client-port"
-        )));
-    }
     Ok(cluster
         .with_current_ports(node)?
         .ports()

@@ -132,8 +132,8 @@ class Session:
     Each kind of fault is a method. Peers are written as on the command line: "10.0.0.12", "db1:5432", "10.0.0.0/24",
     "postgres://app@db1/app". Objects of `ipaddress`, `(host, port)` and lists of peers also work.
 
-    Without peers, a fault with a `container`, `pod` or `pid` affects that target itself, for all its clients. So does a
-    container object as the peer: `dead_host(db)`, or `dead_process((db, 5432))` with a port inside the container.
+    Without peers, a fault with a `container`, `pod`, `pid` or `netns` affects that target itself, for all its clients.
+    So does a container object as the peer: `dead_host(db)`, or `dead_process((db, 5432))` with a port inside it.
     Without a target, ":5432" is the server on that port in the session's own namespace.
 
     `scope` is the default for faults, except for partitions and if the fault or `command` selects a target.

@@ -60,7 +60,7 @@ affects the target's listening ports.";
 pub(crate) struct FaultArgs {
     /// Address, name or node that appears to fail, as HOST[:PORT] [default: the target].
     #[arg(value_name = "PEER", value_parser = ListParser(parse_peers), long_help = PEER_HELP)]
-    #[arg(required_unless_present_any = ["peers_from", "container", "node", "pod", "pid"])]
+    #[arg(required_unless_present_any = ["peers_from", "container", "node", "pod", "pid", "netns"])]
     peers: Vec<List<PeerSpec>>,
     /// Read peers from this file, or from stdin if FILE is `-`.
     ///

@@ -55,10 +55,10 @@ impl NetnsSelector {
         Ok(NetnsTarget::new(self.clone(), ns))
     }
 
-    /// Whether a missing peer may mean the target itself. For a plain namespace, which is usually a client, an empty
-    /// shell variable is the more likely cause.
-    pub(crate) fn can_be_own_peer(&self) -> bool {
-        self.is_container() || matches!(self, Self::Pid(_))
+    /// Whether this is a namespace as such, and not that of a container or process. There, `:PORT` means a running
+    /// server, also on loopback.
+    pub(crate) fn is_plain(&self) -> bool {
+        matches!(self, Self::Here | Self::NetNs(_))
     }
 
     /// Whether a new namespace can take over the name. A restarted process has a new ID.

@@ -22,7 +22,12 @@ pub(super) fn substitute(target: &NetnsTarget, snapshot: &Snapshot, request: &Fa
     if !request.is_about_target() {
         return Ok(request.clone());
     }
-    if !target.origin.can_be_own_peer() {
+    let is_whole_target =
+        request.peers_or_target().iter().any(|peer| peer.host == Host::Itself && peer.ports.is_none());
+    if is_whole_target && target.origin == NetnsSelector::Here {
+        bail!(Usage(FaultRequest::NO_PEER.into()));
+    }
+    if !is_whole_target && target.origin.is_plain() {
         return substitute_servers(target, snapshot, request);
     }
     // The preflight covers only containers, because other faults in the host's namespace are limited to their peers.
@@ -48,7 +53,9 @@ pub(super) fn substitute(target: &NetnsTarget, snapshot: &Snapshot, request: &Fa
             (Host::Itself, None) if request.kind.needs_port() => {
                 let ports = processes::ports_served_at(snapshot, &own)?;
                 if ports.is_empty() {
-                    bail!("{} is not listening on any port; name the port as :PORT", target.origin);
+                    // In a plain namespace, `:PORT` needs a listener too.
+                    let host = if target.origin.is_plain() { "HOST" } else { "" };
+                    bail!("{} is not listening on any port; name the port as {host}:PORT", target.label);
                 }
                 peers.extend(ports.into_iter().map(|port| peer(Some(Ports::single(port)))));
             }
@@ -64,8 +71,8 @@ pub(super) fn substitute(target: &NetnsTarget, snapshot: &Snapshot, request: &Fa
 fn substitute_servers(target: &NetnsTarget, snapshot: &Snapshot, request: &FaultRequest) -> Result<FaultRequest> {
     let mut peers = request.peers_or_target();
     let mut own = routable_addresses(snapshot)?;
-    for peer in peers.iter_mut().filter(|peer| peer.host == Host::Itself) {
-        let Some(ports) = peer.ports else { bail!(Usage(FaultRequest::NO_PEER.into())) };
+    for peer in &mut peers {
+        let (Host::Itself, Some(ports)) = (&peer.host, peer.ports) else { continue };
         let addresses = server_addresses(&target.label, snapshot, ports)?;
         own.extend(&addresses);
         *peer = peer_at(UNNAMED, peer.ports, addresses);

@@ -71,6 +71,27 @@ with playdead.Session(require_hits=True) as session:
   ends 7 as_tester playdead dead-process :8000 --scope command -- curl -s localhost:8000
 }
 
+test_without_a_peer_a_named_namespace_fails_itself_unless_it_is_the_hosts() {
+  hosts 1
+  nodes 1
+  ip addr add fd00::254/64 dev br0 nodad
+  ip -n n1 addr add fd00::1/64 dev eth0 nodad
+  spawn 1 http python3 -m http.server --bind :: 8000
+  eventually curl -s '[fd00::1]:8000'
+  for host in 10.0.0.1 '[fd00::1]'; do
+    for target in '--netns n1' '--netns /run/netns/n1' '--node n1 --nodes nodes.toml'; do
+      ends 7 playdead dead-process $target -- curl -s "$host:8000"
+    done
+    ends 28 playdead dead-host --netns n1 -- curl -sm 0.5 "$host:8000"
+    ends 0 playdead dead-host --netns n1 --except :8000 --no-require-hits -- curl -s "$host:8000"
+  done
+  ends 0 playdead session <<<'{"do":"inject","kind":"dead-host","netns":"n1","require-hits":false}'
+  says '"name":"dead-host'
+
+  ends 2 playdead dead-host --netns /proc/self/ns/net
+  says 'the whole host would fail'
+}
+
 # tier: slow
 test_a_port_without_a_server_is_refused_and_so_is_the_callers_ssh_port() {
   start_servers

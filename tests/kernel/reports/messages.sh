@@ -37,6 +37,7 @@ test_slow_says_how_much_a_round_trip_grows() {
 10.0.0.1 fd00::1 --direction to|200 ms
 10.0.0.1:80 10.0.0.2:80 --direction from|200 ms
 10.0.0.1 --delay-jitter 10ms|about 400 ms
+10.0.0.1 --delay-jitter 250ms|up to 900 ms
 10.0.0.1 --up 1m --down 1m|400 ms
 127.0.0.1 --direction to|200 ms, or by 400 ms if both ends are peers
 n1 n2 --nodes nodes.toml|400 ms (more if it crosses several targets)
@@ -61,8 +62,10 @@ test_flapping_lists_its_transitions_only_when_verbose() {
 test_errors_do_not_suggest_what_cannot_work() {
   hosts 1
   nodes 1
-  ends 2 playdead dead-process --node n1 --nodes nodes.toml
-  says 'node n1 has no known port' n1:PORT
+  for target in '--node n1 --nodes nodes.toml' '--netns n1'; do
+    ends 1 playdead dead-process $target
+    says 'n1 is not listening on any port' HOST:PORT
+  done
   ends 0 playdead dead-process n1:80 --node n1 --nodes nodes.toml --dry-run
   for arguments in 'dead-process leader' 'hush followers --nodes nodes.toml' 'drill leader --nodes nodes.toml -- true'; do
     ends 2 playdead $arguments

@@ -131,7 +131,6 @@ fn errors_are_lines_and_the_session_goes_on() {
         (r#"{"do":"inject","kind":"sleepy","peers":["10.0.0.1"]}"#, 2, "invalid fault kind"),
         (r#"{"do":"inject","kind":"dead-process","peers":["10.0.0.1"]}"#, 2, "10.0.0.1:PORT"),
         (r#"{"do":"inject","kind":"dead-host","peers":["10.0.0.1"],"then":"reboot"}"#, 2, "then"),
-        (r#"{"do":"inject","kind":"dead-host","peers":[]}"#, 2, "at least one peer"),
         (r#"{"do":"status","netns":"../../etc"}"#, 1, "invalid network namespace name"),
         (r#"{"do":"partition","groups":[["a"],["b"]],"one_way":true}"#, 2, "unknown field"),
         (r#"{"do":"partition","groups":[]}"#, 2, "at least two different groups"),

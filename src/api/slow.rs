@@ -37,7 +37,7 @@ impl SlowLink {
         self
     }
 
-    /// Varies the delay by up to `jitter` either way, without reordering packets. It must not exceed the delay.
+    /// Varies the delay by up to `jitter` either way, without reordering packets. A negative delay counts as zero.
     #[must_use]
     pub fn delay_jitter(mut self, jitter: Duration) -> Self {
         self.shape.jitter = jitter;

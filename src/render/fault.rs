@@ -47,12 +47,18 @@ pub(crate) fn link_options(kind: Kind) -> Option<String> {
 /// is no delay.
 pub(crate) fn round_trip(faults: &[&Fault]) -> String {
     let Some(&&Fault { kind: Kind::Slow(shape), direction, .. }) = faults.first() else { return String::new() };
-    if shape.delay.is_zero() {
+    if shape.delay.is_zero() && shape.jitter.is_zero() {
         return String::new();
     }
-    let varies = !shape.jitter.is_zero() || shape.reorder != Percent::ZERO || shape.rate.is_some();
-    let [once, twice] =
-        [1, 2].map(|times| format!("{}{}", if varies { "about " } else { "" }, time::text(shape.delay * times)));
+    let (qualifier, delay) = if shape.jitter > shape.delay {
+        // Negative delays count as zero, so the mean is not the delay.
+        ("up to ", shape.delay + shape.jitter)
+    } else if !shape.jitter.is_zero() || shape.reorder != Percent::ZERO || shape.rate.is_some() {
+        ("about ", shape.delay)
+    } else {
+        ("", shape.delay)
+    };
+    let [once, twice] = [1, 2].map(|times| format!("{qualifier}{}", time::text(delay * times)));
     let peers = || faults.iter().flat_map(|fault| &fault.peers);
     // A client's own port is random, so only a peer without a port can be the client of another peer.
     let can_call_peer = |client: &ResolvedPeer| {

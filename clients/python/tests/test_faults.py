@@ -32,6 +32,7 @@ def test_a_fault_counts_packets_and_is_healed(playdead, link):
         ("unreachable", {"code": "net", "connections": "new"}, "net"),
         ("lossy", {"percent": 20.5, "seed": 7}, "20.50%:seed=7"),
         ("slow", {"delay": timedelta(milliseconds=1.5), "delay_jitter": "1ms"}, "delay=1500us,delay-jitter=1ms"),
+        ("slow", {"delay": "75ms", "delay_jitter": "100ms"}, "delay=75ms,delay-jitter=100ms"),
         ("slow", {"delay": "1s", "rate": 64_000, "reorder": 5}, "delay=1s,rate=64kbit,reorder=5%"),
         ("slow", {"rate": "1mbit", "duplicate": 1, "corrupt": 0.1}, "rate=1mbit,duplicate=1%,corrupt=0.1%"),
         ("rebooted", {"for_": timedelta(minutes=1)}, None),

@@ -28,7 +28,7 @@ pub(crate) struct SlowArgs {
     delay: Option<Duration>,
     /// Randomly vary the delay by up to this much either way.
     ///
-    /// Packets stay in order. The value must not exceed --delay.
+    /// Packets stay in order. If the value exceeds --delay, a negative delay counts as zero. The maximum is 10m.
     #[arg(long, value_name = "DURATION", value_parser = delay)]
     delay_jitter: Option<Duration>,
     /// Bandwidth in each direction (e.g. 500kbit, 10mbit).

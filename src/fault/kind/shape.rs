@@ -23,7 +23,8 @@ const MIN_MTU: u16 = 68;
 pub struct Shape {
     /// The time added to each packet.
     pub delay: Duration,
-    /// Varies the delay uniformly by up to this much either way, without reordering packets.
+    /// Varies the delay uniformly by up to this much either way, without reordering packets. A negative result
+    /// counts as zero, as in netem.
     pub jitter: Duration,
     /// The bandwidth in bits per second, including Ethernet headers.
     pub rate: Option<u64>,
@@ -58,8 +59,8 @@ impl Shape {
             "slow needs at least one of --delay, --rate, --duplicate, --corrupt and --mtu"
         } else if self.delay > MAX_DELAY {
             "--delay must not exceed 10m"
-        } else if self.jitter > self.delay {
-            "--delay-jitter needs a --delay that is at least as long"
+        } else if self.jitter > MAX_DELAY {
+            "--delay-jitter must not exceed 10m"
         } else if self.reorder != Percent::ZERO && self.delay.is_zero() {
             "--reorder needs --delay, because a reordered packet skips the delay"
         } else if self.rate.is_some_and(|rate| !RATES.contains(&rate)) {
@@ -221,7 +222,7 @@ mod tests {
         for (text, reason) in [
             ("", "at least one"),
             ("delay=0ms,corrupt=0", "at least one"),
-            ("delay=1ms,delay-jitter=2ms", "--delay-jitter"),
+            ("delay=1ms,delay-jitter=11m", "--delay-jitter must not exceed 10m"),
             ("reorder=5%", "--reorder needs --delay"),
             ("delay=11m", "10m"),
         ] {

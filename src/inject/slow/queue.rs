@@ -77,7 +77,7 @@ impl Queue {
         if happens(reorder, &mut self.rng) {
             return Some(transmitted);
         }
-        let due = transmitted + delay.saturating_sub(jitter) + jitter.mul_f64(2.0 * self.rng.f64());
+        let due = transmitted + (delay + jitter.mul_f64(2.0 * self.rng.f64())).saturating_sub(jitter);
         direction.last_due = direction.last_due.max(due);
         Some(direction.last_due)
     }
@@ -163,6 +163,16 @@ mod tests {
         assert_eq!([0, 9_999].map(|index| delays[index].as_millis()), [80, 119]);
         assert!(delays[5_000].abs_diff(100 * MS) < MS);
         assert!(pass(shape, MS).iter().map(|(_, frame)| number(frame)).eq(0..10_000));
+    }
+
+    #[test]
+    fn a_negative_delay_counts_as_zero() {
+        let passed = pass("delay=75ms,delay-jitter=100ms", 200 * MS);
+        let mut delays: Vec<_> = passed.iter().map(|(due, frame)| due.abs_diff(200 * MS * number(frame))).collect();
+        delays.sort();
+        // An eighth of the range from -25 ms to 175 ms is negative.
+        assert!(delays[1_150].is_zero() && !delays[1_350].is_zero());
+        assert_eq!(delays[9_999].as_millis(), 174);
     }
 
     #[test]

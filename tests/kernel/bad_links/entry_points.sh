@@ -147,6 +147,10 @@ test_a_probe_checks_the_delay_and_admits_what_it_cannot_check() {
   says "adds at least 100.00 ms"
   probe 0 10.0.0.1:81 --delay 50ms --delay-jitter 10ms --direction to --rate 1mbit
   says "adds at least 40.00 ms" "not delay-jitter=10ms,rate=1mbit"
+  for delay in '--delay 75ms' ''; do
+    probe 1 10.0.0.1 $delay --delay-jitter 100ms
+    says inconclusive "only if every packet is delayed"
+  done
   probe 1 10.0.0.1 --rate 1mbit
   says inconclusive
   probe 1 10.0.0.1 --delay 50ms --reorder 5

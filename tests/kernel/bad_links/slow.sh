@@ -151,11 +151,13 @@ test_packets_are_duplicated_reordered_and_corrupted_but_tcp_stays_intact() {
   replies
   eventually has 400
   release
-  slow client 10.0.0.2 --delay 30ms --delay-jitter 20ms
-  replies
-  eventually has 200
-  release
-  grep -v sent /run/replies | sort -nc
+  for jitter in 20ms 100ms; do
+    slow client 10.0.0.2 --delay 30ms --delay-jitter $jitter
+    replies
+    eventually has 200
+    release
+    grep -v sent /run/replies | sort -nc
+  done
   slow client 10.0.0.2 --delay 30ms --reorder 30%
   replies
   eventually has 200

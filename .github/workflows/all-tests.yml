@@ -1,4 +1,4 @@
-# Every test except Kubernetes, including the extra tier that .ci/run leaves out.
+# Every test except Kubernetes and Vagrant, including the extra tier that .ci/run leaves out.
 name: all-tests
 on:
   schedule:
@@ -14,7 +14,8 @@ jobs:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
       # GitHub's runners have only cgroup v2, on which the Kubernetes test cluster cannot start.
-      - run: scripts/test --all --no-kubernetes
+      # Ubuntu 24.04 has no package of Vagrant.
+      - run: scripts/test --all --no-kubernetes --no-vagrant
   # .ci/run gives the fresh system a copy of cargo-nextest. A new user's scripts/test has to install it.
   fresh:
     runs-on: ubuntu-24.04

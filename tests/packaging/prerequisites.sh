@@ -128,3 +128,18 @@ test_without_apt_provision_names_only_what_is_missing() {
   PYTHONPATH=mocks LC_ALL=C ends 1 scripts/provision build run test
   says 'package manager: etcdctl, nft, pytest for /usr/bin/python3, the development files of libnftnl'
 }
+
+test_provision_installs_the_other_packages_if_apt_has_no_vagrant() {
+  cp "$REPOSITORY/scripts/provision" scripts
+  hide vagrant
+  mock mocks/dpkg-query
+  mock mocks/apt-get 'case "$*" in *update) touch updated ;; *vagrant*) [ -e debian ] && [ -e updated ] ;; esac'
+  ends 0 scripts/provision vagrant deb:hello
+  says 'not installing Vagrant' --no-vagrant
+  grep 'install -y .* hello$' /run/calls
+
+  rm updated
+  touch debian
+  ends 0 scripts/provision vagrant deb:hello
+  grep 'install -y .* hello vagrant vagrant-libvirt$' /run/calls
+}

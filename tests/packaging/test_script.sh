@@ -5,7 +5,7 @@ PATH=${1%/*}:$PATH
 unset "${!NEXTEST@}" "${!__NEXTEST@}" "${!CARGO@}"
 export CARGO_HOME=/run/cargo
 
-mkdir -p /run/clone/{scripts,src} /run/clone/tests/{etcd,fidelity,kernel,services,stored,timing}
+mkdir -p /run/clone/{scripts,src} /run/clone/tests/{etcd,fidelity,kernel,packaging,services,stored,timing}
 cd /run/clone || exit
 cp -r "$REPOSITORY"/{.ci,.config} .
 cp -r "$REPOSITORY"/scripts/{isolate,test,testing} scripts
@@ -14,7 +14,7 @@ for script in lint provision test-fresh etcd_services/install; do echo '#!/bin/s
 chmod +x scripts/* scripts/etcd_services/install
 printf '[package]\nname = "playdead"\nedition = "2024"\n' >Cargo.toml
 echo 'fn main() {}' >src/main.rs
-touch src/lib.rs tests/{etcd,fidelity,kernel,services,stored,timing}/main.rs
+touch src/lib.rs tests/{etcd,fidelity,kernel,packaging,services,stored,timing}/main.rs
 cargo generate-lockfile --offline
 
 # set_runnable N: makes the machine seem to have that many runnable threads.
@@ -62,6 +62,12 @@ selects_tiers() {
   starts 'a::quick b::slow_tier c::extra_tier d::unmarked e::extra_tier' scripts/test --all --no-kubernetes
   starts 'a::quick b::slow_tier c::extra_tier' scripts/test etcd
   starts 'a::quick' scripts/test etcd -- --skip _tier
+
+  echo 'mod vagrant { mod up { #[test] fn extra_tier() { panic!("Vagrant is missing") } } #[test] fn quick() {} }' \
+    >tests/packaging/main.rs
+  ends 100 scripts/test --all packaging
+  ends 0 scripts/test --all packaging --no-vagrant
+  says '1 test run: 1 passed' 'left out the tests that run Vagrant'
 }
 
 reports_failures() {

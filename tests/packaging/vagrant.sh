@@ -4,6 +4,7 @@
 # The tests that build a package need dpkg-deb, which the quick tier must not.
 #
 # The tests of the Vagrantfile's choice of box run the real Vagrant against libvirt's test driver, which has no VMs.
+# They, and no others, are in the extra tier, because `scripts/test --no-vagrant` recognizes them by that.
 
 mkdir -p /run/vagrant/{scripts,mocks,target/release,target/debian}
 cd /run/vagrant || exit
@@ -88,7 +89,7 @@ test_only_a_package_for_this_architecture_reaches_apt() {
 }
 
 use_vagrant() {
-  command -v vagrant || fail "Vagrant is missing; run scripts/provision deb:vagrant deb:vagrant-libvirt"
+  command -v vagrant || fail "Vagrant is missing; run scripts/provision vagrant, or use scripts/test --no-vagrant"
   cp "$REPOSITORY/Vagrantfile" .
   cp "$REPOSITORY/scripts/vagrant-provision" scripts
   export VAGRANT_HOME=$PWD/home VAGRANT_CHECKPOINT_DISABLE=1 VAGRANT_DEFAULT_PROVIDER=libvirt

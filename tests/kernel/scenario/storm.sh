@@ -87,8 +87,10 @@ test_a_storm_without_a_command_fails_if_every_fault_was_overdue() {
     eventually curl -so /dev/null 10.0.0.$i
   done
   "$PLAYDEAD" storm $options --every 4s --for 5s >log 2>&1 &
-  # The requests of the first checks come before the storm's clock starts.
-  is_under_way() { [ "$(grep -c GET /run/n1-http.log)" -ge 6 ]; }
+  # The first state of the members is recorded just before the storm's clock starts.
+  eventually grep -q '"event":"member"' o/events.jsonl
+  requests=$(grep -c GET /run/n1-http.log)
+  is_under_way() { [ "$(grep -c GET /run/n1-http.log)" -gt "$requests" ]; }
   eventually is_under_way
   kill -STOP $!
   sleep 7

@@ -293,8 +293,7 @@ Examples:
     /// and runs COMMAND with your user, PATH and environment.
     ///
     /// With --server or --etcd, drill needs no PEER. It starts your server or an etcd cluster in a private lab, and
-    /// tests a service against its loss. COMMAND may be `docker run IMAGE` or `podman run IMAGE`, or a script that
-    /// calls one of them.
+    /// tests a service against its loss. COMMAND, or a script in it, may call `docker run` or `podman run`.
     ///
     /// A long-running client prints a line per operation. By default, a line on stdout is a success and a line on
     /// stderr is an error. Its stdout is a terminal, so most programs flush each line. If it exits under a fault, it is

@@ -3,6 +3,7 @@
 mod checks;
 mod client;
 mod container;
+mod container_options;
 mod departed;
 mod exec;
 mod footprint;
@@ -24,10 +25,11 @@ mod watched;
 
 pub(super) use self::checks::Check;
 pub(super) use self::client::Client;
-pub(super) use self::container::{ContainerOptions, Escape, OPTIONS_VARIABLE};
 pub(crate) use self::container::{
     Containers, EngineCall, EngineCalls, EngineChoice, EngineName, Placement, run_as_engine,
 };
+pub(super) use self::container::{Escape, OPTIONS_VARIABLE};
+pub(super) use self::container_options::ContainerOptions;
 pub(super) use self::departed::{MissedFreeze, freeze, kill_departed};
 pub(super) use self::footprint::Footprint;
 pub(super) use self::log::Log;

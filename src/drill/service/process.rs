@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::container::{ContainerOptions, EngineCalls, PlaceholderWatch};
+use super::container::{EngineCalls, PlaceholderWatch};
+use super::container_options::{ContainerOptions, Party};
 use super::footprint::{Footprint, WatchedCommand};
 use super::log::{Log, Printed, message};
 use super::output;
@@ -57,15 +58,6 @@ pub(crate) struct Launcher {
     pub(crate) footprint: Arc<Footprint>,
     /// The last reading of the observed processes, with its time. `None` in a drill of a peer.
     pub(crate) usage: Option<(Instant, Usage)>,
-}
-
-/// Whose traffic a command causes.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Party {
-    Client,
-    /// With `--etcd`, a check is outside the client's scope, so that it neither meets a scoped fault nor counts as its
-    /// hit. The exception is [`Launcher::observes_checks`].
-    Check,
 }
 
 /// Dropping it kills its process group.

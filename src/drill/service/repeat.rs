@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::process::{CheckRun, Launcher, Party, Process};
+use super::container_options::Party;
+use super::process::{CheckRun, Launcher, Process};
 use crate::drill::options::{Patterns, Stream};
 
 pub(crate) struct RepeatedCommand {

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
+use super::container_options::Party;
 use super::http;
 use super::http::{Completion, HttpRequest, Reply};
 use super::log::Log;
-use super::process::{Launcher, Party, Process};
+use super::process::{Launcher, Process};
 use crate::drill::evidence::Observed;
 use crate::drill::options::{Patterns, Request, Service};
 use crate::linux::thread::lock;

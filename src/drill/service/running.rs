@@ -10,9 +10,10 @@ use anyhow::Result;
 use derive_more::Display;
 use nix::unistd::geteuid;
 
-use super::container::{ContainerOptions, EngineCalls, Escape};
+use super::container::{EngineCalls, Escape};
+use super::container_options::{ContainerOptions, Party};
 use super::log::{Log, Printed};
-use super::process::{Launcher, Party, Process};
+use super::process::{Launcher, Process};
 use super::setup::Setup;
 use super::tls_variables::TlsVariables;
 use crate::cleanup::guard::{CleanupAction, Guard};

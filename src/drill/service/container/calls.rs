@@ -46,7 +46,7 @@ pub(super) enum Report {
 #[derive(Default)]
 pub(crate) struct EngineCalls {
     /// `None` if the commands get no shims.
-    pub(super) placement: Option<Placement>,
+    pub(crate) placement: Option<Placement>,
     /// The engines that get a shim, if they are installed.
     engines: Vec<EngineName>,
     first: OnceLock<Report>,
@@ -61,10 +61,10 @@ struct Directory {
 }
 
 /// What a command needs to call the shims.
-pub(super) struct Shims {
+pub(crate) struct Shims {
     /// The value of its PATH.
-    pub(super) path: String,
-    pub(super) reports: PathBuf,
+    pub(crate) path: String,
+    pub(crate) reports: PathBuf,
 }
 
 impl EngineCall {
@@ -87,12 +87,12 @@ impl EngineCalls {
     }
 
     /// For a call that has bypassed the shims.
-    pub(in crate::drill::service) fn add(&self, engine: EngineName) {
+    pub(crate) fn add(&self, engine: EngineName) {
         self.first.get_or_init(|| Report::Needs(EngineCall::of(engine)));
     }
 
     /// Fails once any call has not started its container.
-    pub(in crate::drill::service) fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         if let Some(report) = self.read_report()? {
             self.first.get_or_init(|| report);
         }
@@ -116,7 +116,7 @@ impl EngineCalls {
     }
 
     /// Returns `None` if `path`, the PATH of the commands, has no engine. A script may test which one is installed.
-    pub(super) fn install_shims(&self, path: &str, guard: &Guard, privilege: &Privilege) -> Result<Option<Shims>> {
+    pub(crate) fn install_shims(&self, path: &str, guard: &Guard, privilege: &Privilege) -> Result<Option<Shims>> {
         let mut engines = self.engines.clone();
         engines.retain(|engine| which::which_in(engine.program(), Some(path), ".").is_ok());
         if engines.is_empty() {
@@ -135,7 +135,7 @@ impl EngineCalls {
     }
 
     /// Creates a file that only the user of the commands can read.
-    pub(super) fn write(&self, name: &str, text: &str, guard: &Guard, privilege: &Privilege) -> Result<PathBuf> {
+    pub(crate) fn write(&self, name: &str, text: &str, guard: &Guard, privilege: &Privilege) -> Result<PathBuf> {
         let path = self.directory(guard, privilege)?.join(name);
         let mut file = create_private(&path, privilege)?;
         file.write_all(text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))?;

@@ -1,8 +1,7 @@
 //! Recognizes the calls of an engine that have bypassed the shims, through sudo or an absolute path.
 
-use super::EngineName;
-use super::options::{OPTIONS_VARIABLE, OPTIONS_WITHOUT_ENGINE};
 use super::run_command::find_subcommand;
+use super::{EngineName, OPTIONS_VARIABLE, OPTIONS_WITHOUT_ENGINE};
 use crate::cleanup::service::ServiceId;
 use crate::id::ProcessId;
 use crate::linux::container::launch::is_pointer_to_help;
@@ -13,13 +12,13 @@ const STARTING_SUBCOMMANDS: [&str; 3] = ["run", "start", "compose"];
 
 /// Reads the output of one command. An engine that rejects [`OPTIONS_WITHOUT_ENGINE`] names itself on a later line.
 #[derive(Default)]
-pub(in crate::drill::service) struct PlaceholderWatch {
+pub(crate) struct PlaceholderWatch {
     has_seen_placeholder: bool,
 }
 
 impl PlaceholderWatch {
     /// Returns the engine that has rejected the placeholder.
-    pub(in crate::drill::service) fn read_line(&mut self, line: &str) -> Option<EngineName> {
+    pub(crate) fn read_line(&mut self, line: &str) -> Option<EngineName> {
         self.has_seen_placeholder |= line.contains(OPTIONS_WITHOUT_ENGINE);
         if !self.has_seen_placeholder || !is_pointer_to_help(line) {
             return None;
@@ -36,7 +35,7 @@ pub(crate) enum Escape {
 
 impl Escape {
     /// `shell` is the first process of the service. Rootless Podman may have left the service's cgroup.
-    pub(in crate::drill::service) fn find(service: &ServiceId, shell: ProcessId) -> Option<Self> {
+    pub(crate) fn find(service: &ServiceId, shell: ProcessId) -> Option<Self> {
         let mut pids = ProcessTable::default().with_descendants(&[shell], |_| false);
         pids.extend(service.cgroups().processes().unwrap_or_default());
         pids.into_iter().find_map(|pid| Self::of_process(service, pid))

@@ -5,7 +5,6 @@
 
 mod calls;
 mod escape;
-mod options;
 mod run_command;
 mod server;
 mod shim;
@@ -21,11 +20,16 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::calls::{EngineCall, EngineCalls};
 pub(crate) use self::escape::Escape;
 pub(super) use self::escape::PlaceholderWatch;
-pub(crate) use self::options::{ContainerOptions, OPTIONS_VARIABLE};
 use self::run_command::RunCommand;
 pub(crate) use self::shim::run_as_engine;
+pub(super) use self::shim::{SETTINGS_VARIABLE, Settings};
 use crate::error::Usage;
 use crate::linux::container::launch::LaunchEngine;
+
+/// Gives a script the options for `docker run` or `podman run`.
+pub(crate) const OPTIONS_VARIABLE: &str = "PLAYDEAD_CONTAINER_OPTIONS";
+/// Its value if drill knows of no engine. With an empty one, the container would start outside the drill and outlive it.
+pub(super) const OPTIONS_WITHOUT_ENGINE: &str = "--playdead-needs-an-engine";
 
 /// Names the directory that the copies of `--leads` share.
 pub(super) const SHARED_VARIABLE: &str = "PLAYDEAD_SHARED";
@@ -106,7 +110,7 @@ pub(crate) enum ContainerCommand {
 #[derive(Debug, Clone)]
 pub(crate) struct ContainerService {
     pub(super) engine: LaunchEngine,
-    command: ContainerCommand,
+    pub(super) command: ContainerCommand,
 }
 
 pub(super) struct Commands {
@@ -158,7 +162,7 @@ impl Containers {
 }
 
 impl ContainerCommand {
-    fn call(&self) -> EngineCall {
+    pub(super) fn call(&self) -> EngineCall {
         match self {
             Self::Direct(run) if run.is_server => {
                 EngineCall { engine: run.engine, words: shlex::split(&run.engine_words.join(" ")).unwrap_or_default() }

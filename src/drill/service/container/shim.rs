@@ -14,22 +14,21 @@ use anyhow::{Context, Error, Result, anyhow};
 use serde::{Deserialize, Serialize};
 
 use super::calls::{EngineCall, Report};
-use super::options::OPTIONS_VARIABLE;
 use super::run_command::{RunCommand, find_subcommand};
-use super::{EngineName, Placement};
+use super::{EngineName, OPTIONS_VARIABLE, Placement};
 use crate::cleanup::work::WorkDirectory;
 use crate::error::Usage;
 
 /// Has the [`Settings`] as JSON.
-pub(super) const SETTINGS_VARIABLE: &str = "PLAYDEAD_SHIM";
+pub(crate) const SETTINGS_VARIABLE: &str = "PLAYDEAD_SHIM";
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Settings {
-    pub(super) placement: Placement,
+pub(crate) struct Settings {
+    pub(crate) placement: Placement,
     /// The engine that the `options` are for. `None` until a script has called one.
-    pub(super) engine: Option<EngineCall>,
-    pub(super) options: Vec<String>,
-    pub(super) reports: PathBuf,
+    pub(crate) engine: Option<EngineCall>,
+    pub(crate) options: Vec<String>,
+    pub(crate) reports: PathBuf,
 }
 
 /// Returns `None` if this process has not been started as an engine. Otherwise it returns only with an error.

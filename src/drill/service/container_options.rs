@@ -7,23 +7,25 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 
-use super::SHARED_VARIABLE;
-use super::shim::{SETTINGS_VARIABLE, Settings};
+use super::container::{OPTIONS_VARIABLE, OPTIONS_WITHOUT_ENGINE, SETTINGS_VARIABLE, SHARED_VARIABLE, Settings};
+use super::setup::Setup;
 use crate::cleanup::guard::Guard;
 use crate::cleanup::work::WorkDirectory;
-use crate::drill::service::process::Party;
-use crate::drill::service::setup::Setup;
 use crate::error::Usage;
 use crate::linux::container::launch::RunOptions;
 use crate::linux::process::environment;
 
-/// Gives a script the options for `docker run` or `podman run`.
-pub(crate) const OPTIONS_VARIABLE: &str = "PLAYDEAD_CONTAINER_OPTIONS";
-/// Its value if drill knows of no engine. With an empty one, the container would start outside the drill and outlive it.
-pub(crate) const OPTIONS_WITHOUT_ENGINE: &str = "--playdead-needs-an-engine";
-
 const TLS_FILE_VARIABLES: [&str; 3] = ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"];
 const LOGIN_VARIABLES: [&str; 2] = ["ETCDCTL_USER", "ETCDCTL_PASSWORD"];
+
+/// Whose traffic a command causes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Party {
+    Client,
+    /// With `--etcd`, a check is outside the client's scope, so that it neither meets a scoped fault nor counts as its
+    /// hit. The exception is `Launcher::observes_checks`.
+    Check,
+}
 
 /// The default is for a drill of a peer, whose commands get nothing.
 #[derive(Clone, Default)]
@@ -31,13 +33,13 @@ pub(crate) struct ContainerOptions {
     /// Those for [`OPTIONS_VARIABLE`].
     for_scripts: BTreeMap<Party, Vec<String>>,
     /// Those for a call that drill or a shim completes.
-    pub(in crate::drill::service) for_service: Vec<String>,
+    pub(super) for_service: Vec<String>,
     /// The variables that put the shims in front of the engines.
     shims: BTreeMap<String, String>,
 }
 
 impl ContainerOptions {
-    pub(in crate::drill::service) fn without_engine(setup: &Setup, guard: &Guard) -> Result<Self> {
+    pub(super) fn without_engine(setup: &Setup, guard: &Guard) -> Result<Self> {
         let placeholder = vec![OPTIONS_WITHOUT_ENGINE.to_owned()];
         Ok(Self {
             for_scripts: [(Party::Client, placeholder.clone()), (Party::Check, placeholder)].into(),
@@ -47,7 +49,7 @@ impl ContainerOptions {
     }
 
     /// The containers of `group` also get drill's `variables`, and the files that those name.
-    pub(in crate::drill::service) fn new(
+    pub(super) fn new(
         setup: &Setup,
         guard: &Guard,
         group: &str,
@@ -92,7 +94,7 @@ impl ContainerOptions {
     }
 
     /// Call this when `variables` have their final values for the command.
-    pub(in crate::drill::service) fn add_to(&self, variables: &mut BTreeMap<String, String>, party: Party) {
+    pub(super) fn add_to(&self, variables: &mut BTreeMap<String, String>, party: Party) {
         let Some(mut options) = self.for_scripts.get(&party).cloned() else { return };
         for option in &mut options {
             let Some(name) = option.strip_prefix("--env=") else { continue };

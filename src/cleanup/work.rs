@@ -70,13 +70,7 @@ impl WorkDirectory {
 
     /// Creates the directory, accessible only to the user who runs the commands.
     pub(crate) fn create(&self, guard: &Guard, privilege: &Privilege) -> Result<()> {
-        let remove = CleanupAction::Remove(self.path.clone());
-        guard.add(remove.clone())?;
-        if let Err(error) = DirBuilder::new().mode(0o700).create(&self.path) {
-            // An existing directory does not belong to this run, so the guard must not remove it.
-            guard.done(&remove)?;
-            return Err(error).with_context(|| format!("cannot create {}", self.path.display()));
-        }
+        create_guarded(&self.path, guard)?;
 
         let shared = self.shared_part(self.path.clone());
         let mut inner: Vec<_> = self.subdirectories.iter().map(|name| shared.join(name)).collect();
@@ -122,4 +116,16 @@ impl WorkDirectory {
     pub(crate) fn value(&self) -> String {
         self.shared_part(self.path.clone()).display().to_string()
     }
+}
+
+/// Creates a directory with mode 0700, which the guard removes.
+pub(crate) fn create_guarded(path: &Path, guard: &Guard) -> Result<()> {
+    let remove = CleanupAction::Remove(path.to_owned());
+    guard.add(remove.clone())?;
+    if let Err(error) = DirBuilder::new().mode(0o700).create(path) {
+        // An existing directory does not belong to this run, so the guard must not remove it.
+        guard.done(&remove)?;
+        return Err(error).with_context(|| format!("cannot create {}", path.display()));
+    }
+    Ok(())
 }

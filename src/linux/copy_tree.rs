@@ -3,18 +3,20 @@
 //! Root does this, so every step starts from an open directory and follows no symbolic link. `cp` resolves whole paths.
 
 use std::fs::{self, File, Metadata, Permissions};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown, symlink};
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
+use nix::errno::Errno;
+use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, OpenHow, ResolveFlag, openat2};
 use nix::sys::stat::Mode;
-use nix::unistd::mkfifo;
+use nix::unistd::{Whence, fchownat, lseek, mkfifo};
 
 use super::file::{path_of, reopen};
 
 const MAX_DEPTH: usize = 100;
+const REPLACED: &str = "another process has replaced the copy";
 
 /// Both directories must exist, and their paths must have no symbolic links. Leaves out sockets and devices.
 pub(crate) fn copy_tree(source: &Path, destination: &Path) -> Result<()> {
@@ -44,18 +46,37 @@ fn copy_entry(source: &Path, destination: &Path, depth: usize) -> Result<()> {
         fs::create_dir(destination)?;
         copy_directory(&found, &open_without_link(destination, libc::O_DIRECTORY)?, depth + 1)?;
     } else if kind.is_file() {
-        let mut copy = File::options().write(true).create_new(true).mode(0o600).open(destination)?;
-        io::copy(&mut reopen(&found)?, &mut copy)?;
+        let copy = File::options().write(true).create_new(true).mode(0o600).open(destination)?;
+        copy_data(&reopen(&found)?, &copy)?;
         copy_access(&metadata, &copy)?;
     } else if kind.is_symlink() {
         symlink(fs::read_link(source)?, destination)?;
+        let copy = open_without_link(destination, libc::O_PATH)?;
+        ensure!(copy.metadata()?.is_symlink(), REPLACED);
+        fchownat(&copy, "", Some(metadata.uid().into()), Some(metadata.gid().into()), AtFlags::AT_EMPTY_PATH)?;
     } else if kind.is_fifo() {
         mkfifo(destination, Mode::S_IRUSR)?;
         let copy = open_without_link(destination, libc::O_NONBLOCK)?;
-        ensure!(copy.metadata()?.file_type().is_fifo(), "another process has replaced the copy");
+        ensure!(copy.metadata()?.file_type().is_fifo(), REPLACED);
         copy_access(&metadata, &copy)?;
     }
     Ok(())
+}
+
+/// Keeps the holes, because a database may reserve far more than it uses.
+fn copy_data(source: &File, mut copy: &File) -> Result<()> {
+    let mut end = 0;
+    loop {
+        let start = match lseek(source, end, Whence::SeekData) {
+            Err(Errno::ENXIO) => return Ok(copy.set_len(source.metadata()?.len())?),
+            start => start?,
+        };
+        end = lseek(source, start, Whence::SeekHole)?;
+        for file in [source, copy] {
+            lseek(file, start, Whence::SeekSet)?;
+        }
+        io::copy(&mut source.take((end - start).try_into()?), &mut copy)?;
+    }
 }
 
 fn open_without_link(path: &Path, flags: i32) -> io::Result<File> {
@@ -71,10 +92,12 @@ fn copy_access(original: &Metadata, copy: &File) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::FileExt;
+
     use super::*;
 
     #[test]
-    fn modes_and_links_stay_as_they_are() {
+    fn modes_links_and_holes_stay_as_they_are() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path().canonicalize().unwrap();
         let [source, copy] = ["source", "copy"].map(|name| root.join(name));
@@ -84,8 +107,17 @@ mod tests {
         fs::set_permissions(source.join("inner/key"), Permissions::from_mode(0o4500)).unwrap();
         symlink(&root, source.join("link")).unwrap();
         mkfifo(&source.join("pipe"), Mode::S_IRWXU).unwrap();
+        let sparse = File::create(source.join("sparse")).unwrap();
+        sparse.set_len(1 << 30).unwrap();
+        sparse.write_all_at(b"data", 1 << 20).unwrap();
 
         copy_tree(&source, &copy).unwrap();
+        let sparse = File::open(copy.join("sparse")).unwrap();
+        let mut data = [0; 5];
+        sparse.read_exact_at(&mut data, 1 << 20).unwrap();
+        assert_eq!(&data, b"data\0");
+        assert_eq!(sparse.metadata().unwrap().len(), 1 << 30);
+        assert!(sparse.metadata().unwrap().blocks() < 1 << 14);
         assert_eq!(fs::read_to_string(copy.join("inner/key")).unwrap(), "secret");
         assert_eq!(copy.join("inner/key").metadata().unwrap().mode() & 0o7777, 0o500);
         assert_eq!(fs::read_link(copy.join("link")).unwrap(), root);

@@ -62,8 +62,10 @@ test_the_engine_option_chooses_the_calls_that_drill_completes() {
   says 'add --engine docker'
 
   both='docker run localhost/etcd sleep 0; podman run localhost/absent'
-  ends 1 playdead drill "${brief[@]}" -- sh -c "$both"
-  says 'also starts a container with `podman`' --engine
+  ends 2 playdead drill "${brief[@]}" -- sh -c "$both"
+  says '`podman`, for which drill is not prepared' --engine
+  ends 2 playdead drill "${brief[@]}" --engine none -- sh -c 'docker run $PLAYDEAD_CONTAINER_OPTIONS localhost/etcd true'
+  says 'with --engine none'
 
   tool='docker run -d --rm localhost/etcd sleep 0 && exec ./agent.py'
   drill 0 "${brief[@]}" --engine none --kinds dead-process -- sh -c "$tool"

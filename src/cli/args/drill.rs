@@ -240,7 +240,7 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = SERVER)]
     #[arg(conflicts_with_all = ["peers", "server"], hide_short_help = true)]
     pub(crate) when_alone: Option<String>,
-    /// Engine of a start script's image.
+    /// Engine of a start script.
     ///
     /// drill adds its options to each `docker run` or `podman run` that COMMAND calls through the PATH, and starts
     /// again at the first. Name the engine to skip that restart and leave the other engine alone. With none, drill

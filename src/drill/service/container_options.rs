@@ -30,9 +30,9 @@ pub(crate) enum Party {
 /// The default is for a drill of a peer, whose commands get nothing.
 #[derive(Clone, Default)]
 pub(crate) struct ContainerOptions {
-    /// Those for [`OPTIONS_VARIABLE`].
-    for_scripts: BTreeMap<Party, Vec<String>>,
-    /// Those for a call that drill or a shim completes.
+    /// The options in [`OPTIONS_VARIABLE`], without the values of the variables.
+    in_variable: BTreeMap<Party, Vec<String>>,
+    /// The options for a call that drill or a shim completes.
     pub(super) for_service: Vec<String>,
     /// The variables that put the shims in front of the engines.
     shims: BTreeMap<String, String>,
@@ -42,7 +42,7 @@ impl ContainerOptions {
     pub(super) fn without_engine(setup: &Setup, guard: &Guard) -> Result<Self> {
         let placeholder = vec![OPTIONS_WITHOUT_ENGINE.to_owned()];
         Ok(Self {
-            for_scripts: [(Party::Client, placeholder.clone()), (Party::Check, placeholder)].into(),
+            in_variable: [(Party::Client, placeholder.clone()), (Party::Check, placeholder)].into(),
             for_service: Vec::new(),
             shims: shim_variables(setup, guard, &[])?,
         })
@@ -87,7 +87,7 @@ impl ContainerOptions {
             bail!(Usage(format!("${OPTIONS_VARIABLE} cannot hold {option:?}; use a path without spaces")));
         }
         Ok(Self {
-            for_scripts: [(Party::Client, for_script), (Party::Check, for_checks)].into(),
+            in_variable: [(Party::Client, for_script), (Party::Check, for_checks)].into(),
             shims: shim_variables(setup, guard, &for_service)?,
             for_service,
         })
@@ -95,7 +95,7 @@ impl ContainerOptions {
 
     /// Call this when `variables` have their final values for the command.
     pub(super) fn add_to(&self, variables: &mut BTreeMap<String, String>, party: Party) {
-        let Some(mut options) = self.for_scripts.get(&party).cloned() else { return };
+        let Some(mut options) = self.in_variable.get(&party).cloned() else { return };
         for option in &mut options {
             let Some(name) = option.strip_prefix("--env=") else { continue };
             if let Some(value) = variables.get(name).cloned().or_else(|| environment::original(name)) {

@@ -1,5 +1,8 @@
 //! A freeze and a kill act on drill's cgroups. A process that has moved to another one, as a snap does, would miss both.
 
+use std::thread;
+use std::time::Duration;
+
 use anyhow::{Result, bail};
 use derive_more::Display;
 use nix::sys::signal::{Signal, kill};
@@ -10,6 +13,8 @@ use crate::cleanup::service::ServiceId;
 use crate::id::ProcessId;
 use crate::linux::container::launch::is_engine_daemon;
 use crate::linux::process::{Stat, has_address_space};
+
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(40);
 
 /// Has the name of the process.
 #[derive(Debug, Display)]
@@ -22,6 +27,10 @@ impl std::error::Error for MissedFreeze {}
 pub(crate) fn freeze(service: &ServiceId, launcher: &mut Launcher) -> Result<()> {
     let cgroups = service.cgroups();
     cgroups.set_frozen(true)?;
+    // Only some samples search for the processes that have left.
+    while launcher.observer.sample()?.has_skipped_search {
+        thread::sleep(SAMPLE_INTERVAL);
+    }
     if let Some(stat) = find_departed(service, launcher)?.into_iter().find_map(Stat::of) {
         cgroups.set_frozen(false)?;
         bail!(MissedFreeze(message(&stat.name)));
@@ -31,15 +40,15 @@ pub(crate) fn freeze(service: &ServiceId, launcher: &mut Launcher) -> Result<()>
 
 /// Call this before killing the service. Its end would give these processes SIGTERM, and so a clean shutdown.
 pub(crate) fn kill_departed(service: &ServiceId, launcher: &mut Launcher) -> Result<()> {
+    launcher.observer.sample()?;
     for pid in find_departed(service, launcher)? {
         let _ = kill(pid.into(), Signal::SIGKILL);
     }
     Ok(())
 }
 
+/// As of the last sample.
 fn find_departed(service: &ServiceId, launcher: &mut Launcher) -> Result<Vec<ProcessId>> {
-    // Only a sample searches for them.
-    launcher.observer.sample()?;
     let mut pids = Vec::from_iter(launcher.observer.processes()?);
     let members = service.cgroups().processes()?;
     pids.retain(|pid| !members.contains(pid) && !is_engine_daemon(*pid) && has_address_space(*pid));

@@ -212,7 +212,7 @@ impl Launcher {
         let mut placeholder = PlaceholderWatch::default();
         let on_line = move |stream, line: &str, is_complete| {
             if let Some(engine) = placeholder.read_line(line) {
-                engine_calls.add(engine);
+                engine_calls.report_bypassed_call(engine);
             }
             if is_pointer_to_help(line) {
                 return;

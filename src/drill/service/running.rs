@@ -145,7 +145,9 @@ impl RunningService {
     /// Fails with [`NotStopped`] unless all of its processes and containers are gone. Returns the output of the run, if
     /// there was one.
     pub(crate) fn stop(&mut self) -> Result<Option<Printed>> {
-        if let (Some(id), Some(run), None) = (&self.id, &self.run, &self.escape) {
+        if let (Some(id), Some(run), None) = (&self.id, &self.run, &self.escape)
+            && !self.engine_calls.are_ignored()
+        {
             self.escape = Escape::find(id, run.shell());
         }
         self.end(ServiceId::stop)

@@ -61,11 +61,13 @@ pub(crate) fn original(name: &str) -> Option<String> {
     }
 }
 
-/// Whether a program may inherit a variable such as `app.mode`, whose name is not a shell identifier.
+/// Whether a program may inherit a variable such as `app.mode`, whose name is not a shell identifier. The functions
+/// that Bash exports do not count.
 pub(crate) fn has_non_identifier() -> bool {
+    let counts = |name: &OsStr| !is_identifier(name) && !name.as_encoded_bytes().starts_with(b"BASH_FUNC_");
     match CALLER.get() {
-        Some(caller) => caller.variables.keys().any(|name| !is_identifier(name)),
-        None => std::env::vars_os().any(|(name, _)| !is_identifier(&name)),
+        Some(caller) => caller.variables.keys().any(|name| counts(name)),
+        None => std::env::vars_os().any(|(name, _)| counts(&name)),
     }
 }
 

@@ -28,18 +28,18 @@ use crate::record::{self, Event, Record, RunResult, Stamped};
 
 /// Ends an attempt of the drill that was not prepared for this engine. The attempt has left no record.
 #[derive(Debug, Display)]
-#[display("COMMAND also starts a container with `{_0}`; name the service's engine with --engine")]
+#[display("COMMAND starts a container with `{_0}`")]
 struct NeedsEngine(EngineCall);
 
 impl std::error::Error for NeedsEngine {}
 
 pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -> Result<ExitCode> {
-    let NeedsEngine(call) = match attempt(selection, args, None, json) {
+    let needed: NeedsEngine = match attempt(selection, args, None, json) {
         Ok(code) => return Ok(code),
         Err(error) => error.downcast()?,
     };
-    out::note(&format!("COMMAND starts a container with `{call}`, so drill starts again with that engine"));
-    attempt(selection, args, Some(call), json)
+    out::note(&format!("{needed}, so drill starts again with that engine"));
+    attempt(selection, args, Some(needed.0), json)
 }
 
 fn attempt(selection: &Selection, args: &DrillArgs, seen: Option<EngineCall>, json: bool) -> Result<ExitCode> {
@@ -64,6 +64,7 @@ fn run_and_report(drill: Drill, args: &DrillArgs, cancel: &CancelToken, json: bo
     let written = record.finish();
     if let Some(call) = engine_calls.needed()
         && !cancel.is_cancelled()
+        && !record.events().iter().any(|stamped| matches!(stamped.event, Event::Round(_)))
     {
         record.discard()?;
         bail!(NeedsEngine(call.clone()));

@@ -36,28 +36,28 @@ pub(super) fn run(
         bail!(Usage("--server starts COMMAND in a private lab, so it takes neither a target nor nodes".into()));
     }
     let pair = args.pair_options(shell_command(&args.command)?)?;
-    let mut service_container = find_containers(args, seen, &options, true, pair.is_none())?;
-    let mut server_container = Containers::of_server(command)?;
+    let mut service_containers = find_containers(args, seen, &options, true, pair.is_none())?;
+    let mut server_containers = Containers::of_server(command)?;
     place_service(args, &mut options);
     options.check().map_err(Usage)?;
 
     let privilege = child::privilege(args.user.as_deref(), args.privileged)?;
     if args.dry_run {
         // A dry run calls no engine.
-        (service_container, server_container) = Default::default();
+        (service_containers, server_containers) = Default::default();
     } else if let Some(code) = repeat_as_root("--server", "a private lab")? {
         return Ok(code);
     } else {
-        remove_abandoned(&privilege, &[&service_container, &server_container]);
-        prepare_for_labs(args, &mut options, &[&service_container, &server_container]);
+        remove_abandoned(&privilege, &[&service_containers, &server_containers]);
+        prepare_for_labs(args, &mut options, &[&service_containers, &server_containers]);
     }
     let server = ServerOptions {
         command: command.to_owned(),
         ready: args.own_server.server_ready.clone(),
-        launch: launch(privilege.clone(), &server_container)?,
+        launch: launch(privilege.clone(), &server_containers)?,
         forwards: args.own_server.forward.clone(),
     };
-    let launch = launch(privilege, &service_container)?;
+    let launch = launch(privilege, &service_containers)?;
     let drill = match pair {
         Some(pair) => Drill::Leaders(LeadersDrill { options, pair, launch, labs: Labs::Server(Box::new(server)) }),
         None => Drill::Server(ServerDrill { options, peer: peer_options(args)?, launch, server }),

@@ -14,9 +14,9 @@ use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use super::server::IN_SCRIPT;
-use super::{EngineName, Placement};
-use crate::cleanup::guard::{CleanupAction, Guard};
-use crate::cleanup::work::WorkDirectory;
+use super::{EngineName, OPTIONS_VARIABLE, Placement};
+use crate::cleanup::guard::Guard;
+use crate::cleanup::work::{WorkDirectory, create_guarded};
 use crate::error::Usage;
 use crate::linux::process::privilege::Privilege;
 use crate::linux::thread::lock;
@@ -49,6 +49,8 @@ pub(crate) struct EngineCalls {
     pub(crate) placement: Option<Placement>,
     /// The engines that get a shim, if they are installed.
     engines: Vec<EngineName>,
+    /// Whether the drill may start again with another engine.
+    may_restart: bool,
     first: OnceLock<Report>,
     /// `None` until a service needs it.
     directory: Mutex<Option<Directory>>,
@@ -74,20 +76,24 @@ impl EngineCall {
 }
 
 impl EngineCalls {
-    pub(super) fn with_shims(placement: Placement, engines: Vec<EngineName>) -> Self {
-        Self { placement: Some(placement), engines, ..Self::default() }
+    pub(super) fn with_shims(placement: Placement, engines: Vec<EngineName>, may_restart: bool) -> Self {
+        Self { placement: Some(placement), engines, may_restart, ..Self::default() }
     }
 
     /// The engine with which the drill must start again.
     pub(crate) fn needed(&self) -> Option<&EngineCall> {
         match self.first.get()? {
-            Report::Needs(call) => Some(call),
-            Report::Refused(_) => None,
+            Report::Needs(call) if self.may_restart => Some(call),
+            Report::Needs(_) | Report::Refused(_) => None,
         }
     }
 
-    /// For a call that has bypassed the shims.
-    pub(crate) fn add(&self, engine: EngineName) {
+    /// Whether the user has given `--engine none`.
+    pub(crate) fn are_ignored(&self) -> bool {
+        self.placement.is_some() && self.engines.is_empty()
+    }
+
+    pub(crate) fn report_bypassed_call(&self, engine: EngineName) {
         self.first.get_or_init(|| Report::Needs(EngineCall::of(engine)));
     }
 
@@ -101,7 +107,13 @@ impl EngineCalls {
             bail!(Usage(IN_SCRIPT.into()));
         }
         match report {
-            Report::Needs(_) => bail!(Usage(report.to_string())),
+            Report::Needs(_) if self.are_ignored() => {
+                bail!(Usage(format!("with --engine none, ${OPTIONS_VARIABLE} has no options; remove one of them")))
+            }
+            Report::Needs(_) => bail!(Usage(format!(
+                "{report}, for which drill is not prepared; name the service's engine with --engine and give each \
+                 `run` the same global options, or add --engine none"
+            ))),
             Report::Refused(problem) => {
                 bail!(Usage(format!("{problem}; if that container is not the service, add --engine none")))
             }
@@ -149,8 +161,7 @@ impl EngineCalls {
         }
 
         let path = WorkDirectory::choose_for_shims()?;
-        guard.add(CleanupAction::Remove(path.clone()))?;
-        fs::create_dir(&path).with_context(|| format!("cannot create {}", path.display()))?;
+        create_guarded(&path, guard)?;
         fs::set_permissions(&path, Permissions::from_mode(0o755))?;
         let reports = create_private(&path.join(REPORTS), privilege)?;
         *directory = Some(Directory { path: path.clone(), reports });

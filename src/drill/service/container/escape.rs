@@ -8,8 +8,6 @@ use crate::linux::container::launch::is_pointer_to_help;
 use crate::linux::process;
 use crate::linux::process::table::ProcessTable;
 
-const STARTING_SUBCOMMANDS: [&str; 3] = ["run", "start", "compose"];
-
 /// Reads the output of one command. An engine that rejects [`OPTIONS_WITHOUT_ENGINE`] names itself on a later line.
 #[derive(Default)]
 pub(crate) struct PlaceholderWatch {
@@ -52,7 +50,10 @@ impl Escape {
         }
 
         let subcommand = arguments[find_subcommand(arguments)?].clone();
-        STARTING_SUBCOMMANDS.contains(&subcommand.as_str()).then_some(Self::WithoutOptions { engine, subcommand })
+        match (engine, subcommand.as_str()) {
+            (_, "run") | (EngineName::Docker, "start" | "compose") => Some(Self::WithoutOptions { engine, subcommand }),
+            _ => None,
+        }
     }
 
     /// The problem and its cure.

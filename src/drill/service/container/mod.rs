@@ -1,7 +1,7 @@
 //! A service of `--etcd` or `--server` that is a container: COMMAND is `docker run` or `podman run`, or a script that calls one.
 //!
 //! The engine must be known before COMMAND starts, because its options depend on it. A drill of a plain process must not
-//! call any engine.
+//! depend on any engine.
 
 mod calls;
 mod escape;
@@ -134,8 +134,9 @@ impl Containers {
             Self { command: Some(ContainerCommand::Direct(run)), calls: Arc::default() }
         } else {
             let engines = chosen.map_or(EngineName::ALL.to_vec(), |chosen| Vec::from_iter(chosen.engine()));
+            let may_restart = seen.is_none() && !engines.is_empty();
+            let calls = Arc::new(EngineCalls::with_shims(placement, engines, may_restart));
             let call = seen.or(chosen.and_then(EngineChoice::engine).map(EngineCall::of));
-            let calls = Arc::new(EngineCalls::with_shims(placement, engines));
             Self { command: call.map(ContainerCommand::Script), calls }
         };
         if containers.engine() == Some(EngineName::Docker) && placement.has_target {

@@ -35,7 +35,8 @@ impl Containers {
             return Ok(Self { command: Some(ContainerCommand::Direct(run)), calls: Arc::default() });
         }
         // The shims only refuse.
-        Ok(Self { command: None, calls: Arc::new(EngineCalls::with_shims(PLACEMENT, EngineName::ALL.to_vec())) })
+        let calls = EngineCalls::with_shims(PLACEMENT, EngineName::ALL.to_vec(), false);
+        Ok(Self { command: None, calls: Arc::new(calls) })
     }
 }
 

@@ -67,8 +67,8 @@ impl LaunchEngine {
         Self { words: vec!["podman".into()], is_podman: true, ..Self::default() }
     }
 
-    /// Whether playdead calls it as a user other than root and its own.
-    pub(super) fn has_other_user(&self) -> bool {
+    /// Whether playdead changes to a user other than root to call it.
+    pub(super) fn runs_as_non_root(&self) -> bool {
         self.uid.is_some_and(|uid| uid != 0)
     }
 

@@ -77,7 +77,7 @@ impl ContainerGroup {
     /// Whether the process is a `sudo podman run` with the options for a user's Podman.
     pub(crate) fn is_run_by_roots_podman(&self, pid: ProcessId) -> bool {
         self.engine.is_podman
-            && self.engine.has_other_user()
+            && self.engine.runs_as_non_root()
             && Stat::of(pid).is_some_and(|stat| stat.name == "podman")
             && process::status(pid).is_some_and(|status| status.ruid == 0)
             && self.is_named_by(pid)

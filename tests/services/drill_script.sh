@@ -81,6 +81,8 @@ test_a_call_that_escapes_is_named_and_gets_sigterm() {
     says '`docker run` has started a container outside the drill' 'without sudo or a path'
     eventually has_left_nothing docker
   done
+  ends 1 playdead drill "${brief[@]}" --engine podman --timeout 5s -- sh start.sh
+  says 'give drill --engine docker'
   ends 1 playdead drill --server '/bin/sh start.sh' --timeout 5s -- true
   says 'outside the drill' 'begin --server with'
   eventually has_left_nothing docker

@@ -8,6 +8,8 @@ use crate::linux::container::launch::is_pointer_to_help;
 use crate::linux::process;
 use crate::linux::process::table::ProcessTable;
 
+const OUTSIDE: &str = "has started a container outside the drill, which may still be running";
+
 /// Reads the output of one command. An engine that rejects [`OPTIONS_WITHOUT_ENGINE`] names itself on a later line.
 #[derive(Default)]
 pub(crate) struct PlaceholderWatch {
@@ -27,7 +29,12 @@ impl PlaceholderWatch {
 
 /// A running call whose container is outside the drill.
 pub(crate) enum Escape {
-    WithoutOptions { engine: EngineName, subcommand: String },
+    WithoutOptions {
+        engine: EngineName,
+        subcommand: String,
+    },
+    /// A `run` of an engine that the drill does not use.
+    OtherEngine(EngineName),
     RootsPodman,
 }
 
@@ -50,7 +57,10 @@ impl Escape {
         }
 
         let subcommand = arguments[find_subcommand(arguments)?].clone();
+        let is_podman = engine == EngineName::Podman;
+        let is_other = service.containers.as_ref().is_some_and(|group| group.engine.is_podman != is_podman);
         match (engine, subcommand.as_str()) {
+            (_, "run") if is_other => Some(Self::OtherEngine(engine)),
             (_, "run") | (EngineName::Docker, "start" | "compose") => Some(Self::WithoutOptions { engine, subcommand }),
             _ => None,
         }
@@ -59,6 +69,7 @@ impl Escape {
     /// The problem and its cure.
     pub(crate) fn for_service(&self) -> String {
         let cure = match self {
+            Self::OtherEngine(engine) => format!("if that is the service, give drill --engine {engine}"),
             Self::WithoutOptions { engine, subcommand } if subcommand == "run" => {
                 format!("call {engine} without sudo or a path, or write `{engine} run ${OPTIONS_VARIABLE} ...`")
             }
@@ -75,9 +86,8 @@ impl Escape {
 
     fn problem(&self) -> String {
         match self {
-            Self::WithoutOptions { engine, subcommand } => {
-                format!("`{engine} {subcommand}` has started a container outside the drill, which may still be running")
-            }
+            Self::WithoutOptions { engine, subcommand } => format!("`{engine} {subcommand}` {OUTSIDE}"),
+            Self::OtherEngine(engine) => format!("`{engine} run` {OUTSIDE}"),
             Self::RootsPodman => {
                 "`sudo podman run` has started the container with root's Podman instead of yours".into()
             }

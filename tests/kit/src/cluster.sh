@@ -5,6 +5,8 @@
 add_host() {
   local port=p$((++ports))
   ip netns add "n$1"
+  # A new namespace inherits forwarding from the host, where Docker turns it on.
+  ip netns exec "n$1" sh -c 'echo 0 >/proc/sys/net/ipv4/ip_forward'
   ip link add "$port" up master br0 type veth peer name eth0 netns "n$1"
   printf 'link set lo up\nlink set eth0 up\naddr add 10.0.0.%s/24 dev eth0\n' "${2:-$1}" | ip -n "n$1" -batch -
 }

@@ -35,7 +35,7 @@ pub(crate) struct RunningService {
     pub(crate) container_options: ContainerOptions,
     engine_calls: Arc<EngineCalls>,
     run: Option<Process>,
-    /// The first one that a stop has found.
+    /// The first one that drill has found.
     pub(crate) escape: Option<Escape>,
     guard: Guard,
 }
@@ -145,12 +145,17 @@ impl RunningService {
     /// Fails with [`NotStopped`] unless all of its processes and containers are gone. Returns the output of the run, if
     /// there was one.
     pub(crate) fn stop(&mut self) -> Result<Option<Printed>> {
+        self.look_for_escape();
+        self.end(ServiceId::stop)
+    }
+
+    /// Sets [`escape`](Self::escape). Only a running command shows one.
+    pub(super) fn look_for_escape(&mut self) {
         if let (Some(id), Some(run), None) = (&self.id, &self.run, &self.escape)
             && !self.engine_calls.are_ignored()
         {
             self.escape = Escape::find(id, run.shell());
         }
-        self.end(ServiceId::stop)
     }
 
     /// Like [`stop`](Self::stop), with SIGKILL.

@@ -312,8 +312,11 @@ impl Server {
 
     fn start_error(&mut self, problem: &str) -> Error {
         if self.earlier_ports.is_empty() {
-            // Unlike a kill, this also reaches a container outside the drill. Its error must not replace the cause.
-            let _ = self.service.stop();
+            self.service.look_for_escape();
+            if self.service.escape.is_some() {
+                // Unlike a kill, this reaches the container. Its error must not replace the cause.
+                let _ = self.service.stop();
+            }
             return anyhow!("the server {problem}{}", self.end_with_output());
         }
         let output = self.end_with_output();

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Compares the tables of docs/look-up/json.md and session.md with the real output. A new field needs a run here that
-# prints it. json_fields/pages.py explains the names of the objects.
+# Compares the tables of docs/json.md with the real output. A new field needs a run here that prints it.
+# json_fields/pages.py explains the names of the objects.
 #
 # On a busy machine, a drill or a flap can lack the entries that we need, so those runs are repeated until they have
 # them. The output of every attempt is checked.

@@ -1,4 +1,4 @@
-"""Compares the requests in session.md with those that a session accepts, by the errors for invalid requests."""
+"""Compares the requests in docs/json.md with those that a session accepts, by the errors for invalid requests."""
 
 import json
 import re

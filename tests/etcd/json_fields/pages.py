@@ -1,4 +1,4 @@
-"""Reads the fields from the tables of json.md and session.md, in the notation that json.md explains.
+"""Reads the fields from the tables of docs/json.md, in the notation that the page explains.
 
 A column "Field" describes an object that is named by its section's anchor, such as `status`. In a column "Fields", each
 row describes its own object, which is named by the anchor and the first column, such as `replies/count`.
@@ -8,9 +8,9 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-FOLDER = Path(__file__).parents[3] / "docs/look-up"
+PAGE = Path(__file__).parents[3] / "docs/json.md"
 ANY_FIELDS = "..."
-LINK = r"\[[^]]+\]\([\w.]*#([\w-]+)\)"
+LINK = r"\[[^]]+\]\(#([\w-]+)\)"
 ENTRY = re.compile(rf"`([^`]+)`(?:: {LINK})?|\+ {LINK}")
 TOKEN = re.compile(r"(\.\.\.|[\w-]+)((?:\[\])?\??\*?)|(\S)")
 
@@ -70,13 +70,14 @@ def add_cell(objects, name, cell):
             added.links.append(link_of_field)
 
 
-def read_page(file):
+def read_page():
     objects = {}
     anchor = None
     header = None
-    for line in (FOLDER / file).read_text().splitlines():
+    for line in PAGE.read_text().splitlines():
         if line.startswith("#"):
             anchor = line.lstrip("# ").lower().replace(" ", "-")
+            assert anchor not in objects, f"two sections are named {anchor}"
         if line.startswith("|---"):
             continue
 
@@ -93,4 +94,4 @@ def read_page(file):
     return objects
 
 
-OBJECTS = read_page("json.md") | read_page("session.md")
+OBJECTS = read_page()

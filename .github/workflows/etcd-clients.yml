@@ -1,4 +1,4 @@
-# Measures the tables of etcd-clients.md, etcd-services.md and etcd-leaders.md in docs/evidence on fresh runners.
+# Measures the tables of etcd-clients.md, etcd-services.md and elections.md in docs/evidence on fresh runners.
 name: etcd-clients
 on:
   schedule:
@@ -51,11 +51,11 @@ jobs:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
       - name: Drill the leaders
-        run: scripts/etcd-leaders >>"$GITHUB_STEP_SUMMARY"
+        run: scripts/election-table >>"$GITHUB_STEP_SUMMARY"
       - uses: actions/upload-artifact@v7
         if: always()
         with:
-          name: etcd-leaders
+          name: election-table
           path: |
-            docs/evidence/etcd-leaders.md
-            target/etcd-leaders/records/
+            docs/evidence/elections.md
+            target/election-table/records/

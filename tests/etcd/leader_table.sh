@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `scripts/etcd-leaders` and the folders of examples/leaders. Only the script itself measures all of them.
+# `scripts/election-table` and the folders of examples/leaders. Only the script itself measures all of them.
 
 source "$TESTS/kit/src/cluster.sh"
 
@@ -8,15 +8,15 @@ mkdir -p target/tools docs/evidence
 cp -R "$REPOSITORY"/{scripts,examples} .
 
 test_observations_become_the_table() {
-  cp "$REPOSITORY/docs/evidence/etcd-leaders.md" docs/evidence
+  cp "$REPOSITORY/docs/evidence/elections.md" docs/evidence
   mkdir /run/pytest
-  TMPDIR=/run/pytest PYTHONPATH=scripts /usr/bin/python3 -B -m pytest -q -p no:cacheprovider scripts/etcd_leaders/tests
+  TMPDIR=/run/pytest PYTHONPATH=scripts /usr/bin/python3 -B -m pytest -q -p no:cacheprovider scripts/election_table/tests
 }
 
 # tier: slow
 test_bad_input_gets_one_line_and_exit_code_2() {
   refused() {
-    ends 2 scripts/etcd-leaders "${@:2}"
+    ends 2 scripts/election-table "${@:2}"
     says "$1"
     [ "$(wc -l <<<"$said")" = 1 ]
   }
@@ -31,7 +31,7 @@ test_bad_input_gets_one_line_and_exit_code_2() {
 # tier: extra
 test_a_plain_lock_has_two_leaders_in_a_drill_and_under_the_real_failure() {
   ln -s "$REPOSITORY/target/tools/etcd-trixie" target/tools
-  ends 0 scripts/etcd-leaders --playdead "$PLAYDEAD" --program etcdctl-lock --round leader-cut-off --runs 1
+  ends 0 scripts/election-table --playdead "$PLAYDEAD" --program etcdctl-lock --round leader-cut-off --runs 1
   says '| etcdctl lock | **two leaders** | - ' '| etcdctl lock, fixed | ok | - '
 }
 

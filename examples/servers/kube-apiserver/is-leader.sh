@@ -1,3 +1,4 @@
 #!/bin/sh
-# The job is a web server on this copy's host.
-exec curl -sSf -o /dev/null 127.0.0.1:8000
+# A copy leads for as long as the process that started the job is alive.
+# Unlike `kill -0`, this test fails for a process that has exited but has not been reaped.
+read -r pid <"$PLAYDEAD_WORK/leader.pid" && [ -e "/proc/$pid/exe" ]

@@ -4,19 +4,23 @@ import os
 import signal
 import time
 import uuid
-from http.server import HTTPServer, SimpleHTTPRequestHandler
+from pathlib import Path
+from threading import Event
 
 from kubernetes import config  # type: ignore[import-not-found]
 from kubernetes.leaderelection import electionconfig, leaderelection  # type: ignore[import-not-found]
 from kubernetes.leaderelection.resourcelock import leaselock  # type: ignore[import-not-found]
 
-LEASE_DURATION = 10
-RENEW_DEADLINE = 7
+# The defaults of kube-controller-manager and controller-runtime.
+LEASE_DURATION = 15
+RENEW_DEADLINE = 10
 RETRY_PERIOD = 2
 
 
 def run_job() -> None:
-    HTTPServer(("127.0.0.1", 8000), SimpleHTTPRequestHandler).serve_forever()
+    """Stands in for a job that runs until the process exits. is-leader.sh reads the file."""
+    Path(os.environ["PLAYDEAD_WORK"], "leader.pid").write_text(f"{os.getpid()}\n")
+    Event().wait()
 
 
 class ElectionWithTimer(leaderelection.LeaderElection):  # type: ignore[misc]

@@ -1,7 +1,8 @@
 """Runs a job under kazoo's Election. Set FIXED=1 to exit as soon as the connection is suspended."""
 
 import os
-from http.server import HTTPServer, SimpleHTTPRequestHandler
+from pathlib import Path
+from threading import Event
 
 from kazoo.client import KazooClient, KazooState  # type: ignore[import-not-found]
 
@@ -9,7 +10,9 @@ SESSION_TIMEOUT = 10
 
 
 def run_job() -> None:
-    HTTPServer(("127.0.0.1", 8000), SimpleHTTPRequestHandler).serve_forever()
+    """Stands in for a job that runs until the process exits. is-leader.sh reads the file."""
+    Path(os.environ["PLAYDEAD_WORK"], "leader.pid").write_text(f"{os.getpid()}\n")
+    Event().wait()
 
 
 def exit_unless_connected(state: str) -> None:

@@ -1,8 +1,9 @@
 """Measures the runs that RECORDS lacks, as root in private namespaces.
 
-    python3 -m etcd_leaders.measure PLAYDEAD PROGRAMS ROUNDS RUNS JOBS RECORDS
+    python3 -m election_table.measure PLAYDEAD PROGRAMS ROUNDS RUNS JOBS failures|all RECORDS
 
-The number of runs does not depend on their results. Only a run that gave no result is repeated.
+A round has the same number of drills whatever their results. Only a run that gave no result is repeated. Real runs
+follow for the rounds that a drill failed, or for all.
 """
 
 import itertools
@@ -17,7 +18,7 @@ from etcd_tables.lab import in_lab
 from etcd_tables.prepare import python_module, run_isolated
 from etcd_tables.records import read_turns
 
-from .catalog import METHODS, Service, services
+from .catalog import ETCD, METHODS, Service, rounds_of, services
 from .example import prepared
 from .results import NOT_FAILED, Run, load_runs, save_run
 
@@ -68,8 +69,9 @@ class Task:
 
     def run_real(self, record: Path) -> None:
         arguments = [self.playdead, self.service.name, self.round, str(record)]
+        prefix = in_lab(self.playdead) if self.service.server == ETCD else []
         with suppress(subprocess.CalledProcessError):
-            run_isolated(*in_lab(self.playdead), *python_module("etcd_leaders.real"), *arguments)
+            run_isolated(*prefix, *python_module("election_table.real"), *arguments)
 
     def measure(self) -> None:
         for _ in range(MAX_ATTEMPTS):
@@ -85,22 +87,37 @@ class Task:
                 return
 
 
-def missing_tasks(playdead: str, programs: list[str], rounds: list[str], runs: int, records: Path) -> list[Task]:
-    """Neighbours in the list are different services, so that the heaviest one does not run beside itself."""
-    tasks = []
-    for number, name, method, service in itertools.product(range(runs), rounds, METHODS, services(programs)):
-        directory = records / service.name / name
-        directory.mkdir(parents=True, exist_ok=True)
-        if number >= len(load_runs(directory, method)):
-            tasks.append(Task(playdead, service, name, method, directory))
-    return tasks
+@dataclass(frozen=True)
+class Measurement:
+    playdead: str
+    programs: list[str]
+    rounds: list[str]
+    runs: int
+    is_all_real: bool
+    records: Path
+
+    def is_wanted(self, method: str, directory: Path) -> bool:
+        return method == "drill" or self.is_all_real or any(run.has_failed for run in load_runs(directory, "drill"))
+
+    def missing_tasks(self, method: str) -> list[Task]:
+        """Neighbours in the list are different services, so that the heaviest one does not run beside itself."""
+        tasks = []
+        for number, name, service in itertools.product(range(self.runs), self.rounds, services(self.programs)):
+            if name not in rounds_of(service.server):
+                continue
+            directory = self.records / service.name / name
+            directory.mkdir(parents=True, exist_ok=True)
+            if self.is_wanted(method, directory) and number >= len(load_runs(directory, method)):
+                tasks.append(Task(self.playdead, service, name, method, directory))
+        return tasks
 
 
 def main() -> None:
-    playdead, programs, rounds, runs, jobs, directory = sys.argv[1:]
+    playdead, programs, rounds, runs, jobs, real, directory = sys.argv[1:]
     records = Path(directory)
-    tasks = missing_tasks(playdead, programs.split(","), rounds.split(","), int(runs), records)
-    run_tasks((task.measure for task in tasks), int(jobs), records)
+    measurement = Measurement(playdead, programs.split(","), rounds.split(","), int(runs), real == "all", records)
+    for method in METHODS:
+        run_tasks((task.measure for task in measurement.missing_tasks(method)), int(jobs), records)
 
 
 if __name__ == "__main__":

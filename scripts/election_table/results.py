@@ -6,10 +6,10 @@ from pathlib import Path
 
 from etcd_tables.records import write_json
 
-from .catalog import METHODS, PROGRAMS, ROUNDS, Service, services
+from .catalog import METHODS, PROGRAMS, Service, rounds_of, services
 
-# The last two prove nothing, but are due to the program, so another run would not help.
-NOT_FAILED = ("ok", "step-down-unseen", "not-affected")
+# All but the first prove nothing, but are due to the program, so another run would not help.
+NOT_FAILED = ("ok", "step-down-unseen", "not-affected", "no-connection")
 
 
 @dataclass(frozen=True)
@@ -28,8 +28,12 @@ class Cell:
     drill: list[Run]
     real: list[Run]
 
+    @property
+    def has_failed(self) -> bool:
+        return any(run.has_failed for run in self.drill + self.real)
+
     def doubt(self) -> str | None:
-        if not self.drill or not self.real:
+        if not self.drill:
             return "untested"
         if {run.code for run in self.drill if run.has_failed} - {run.code for run in self.real}:
             return "not confirmed by the real failure"
@@ -45,6 +49,9 @@ class Results:
     def __bool__(self) -> bool:
         return bool(self.rows)
 
+    def of_server(self, server: str) -> "Results":
+        return Results(self.versions, {service: row for service, row in self.rows.items() if service.server == server})
+
 
 def save_run(run: Run, record: Path) -> None:
     write_json(record.with_suffix(".json"), asdict(run))
@@ -57,7 +64,7 @@ def load_runs(directory: Path, method: str) -> list[Run]:
 def load(records: Path) -> Results:
     results = Results(json.loads((records / "versions.json").read_text()))
     for service in services(list(PROGRAMS)):
-        for name in ROUNDS:
+        for name in rounds_of(service.server):
             directory = records / service.name / name
             if directory.exists():
                 runs = {method: load_runs(directory, method) for method in METHODS}

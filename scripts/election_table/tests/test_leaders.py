@@ -3,12 +3,12 @@
 import json
 
 import pytest
-from etcd_leaders import catalog, measure, page, results
-from etcd_leaders.__main__ import report
-from etcd_leaders.catalog import PROGRAMS, ROUNDS, Service
-from etcd_leaders.host import count_segments
-from etcd_leaders.results import Cell, Results, Run
-from etcd_leaders.terms import Check, longest_pause, overlap
+from election_table import catalog, measure, page, results
+from election_table.__main__ import report
+from election_table.catalog import PROGRAMS, ROUNDS, Service
+from election_table.host import count_segments
+from election_table.results import Cell, Results, Run
+from election_table.terms import Check, longest_pause, overlap
 from etcd_tables import evidence
 from etcd_tables.markdown import replace_generated
 from etcd_tables.prepare import ROOT
@@ -105,7 +105,7 @@ def test_resuming_adds_only_the_missing_runs(tmp_path):
     ("cell", "exit_code", "parts"), [(Cell([TWO], [TWO]), 0, 2), (Cell([TWO], [OK]), 3, 0), (None, 0, 0)]
 )
 def test_only_complete_and_confirmed_results_replace_the_tables(monkeypatch, cell, exit_code, parts):
-    old = (ROOT / "docs/evidence/etcd-leaders.md").read_text()
+    old = (ROOT / "docs/evidence/elections.md").read_text()
     published = []
     monkeypatch.setattr(evidence, "publish", lambda _, *part: published.append(replace_generated(old, *part)))
 

@@ -1,24 +1,28 @@
-"""Repeats a round without drill and without playdead's rules. Run it under `in-lab`.
+"""Repeats a round without drill and without playdead's rules. Run it under scripts/isolate, and for etcd
+under `in-lab`.
 
-    python3 -m etcd_leaders.real PLAYDEAD SERVICE ROUND RECORD
+    python3 -m election_table.real PLAYDEAD SERVICE ROUND RECORD
 
 It writes RECORD.log, and RECORD.json if there is a verdict. The failures last as long as drill's.
 """
 
+import itertools
 import sys
 import tempfile
 import time
-from contextlib import closing
-from dataclasses import dataclass
+from contextlib import ExitStack, closing
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from etcd_tables.command import INTERRUPTED
-from etcd_tables.lab import Lab, wait_until
+from etcd_tables.lab import wait_until
 
-from .catalog import PROGRAMS, services
+from .catalog import ETCD, PROGRAMS, services
+from .copies import Copy
 from .example import prepared
-from .host import Host, ip
+from .host import SWITCH, Host, ip
 from .results import Run, save_run
+from .servers import Etcd, Server, running_server
 from .terms import overlap
 
 START_TIMEOUT = 90
@@ -42,31 +46,36 @@ class NoVerdictError(Exception):
 
 @dataclass(frozen=True)
 class Pair:
-    lab: Lab
+    server: Etcd | Server
     # The roles before the failure.
-    leader: Host
-    standby: Host
+    leader: Copy
+    standby: Copy
+    # It runs only in `three-copies`.
+    third: Copy
     ttl: int
 
     def start(self) -> None:
         self.leader.start()
         if not wait_until(self.leader.leads, START_TIMEOUT):
             raise NoVerdictError("the first copy did not lead")
-        self.standby.start()
-        if not wait_until(lambda: bool(self.standby.members_in_use()) and self.standby.is_ready(), START_TIMEOUT):
-            raise NoVerdictError("the second copy did not become ready")
+        self.add_standby(self.standby)
+
+    def add_standby(self, copy: Copy) -> None:
+        copy.start()
+        if not wait_until(lambda: bool(copy.list_sockets()) and copy.is_ready(), START_TIMEOUT):
+            raise NoVerdictError(f"{copy.host.name} did not become ready")
         time.sleep(SETTLE_TIME)
-        if not self.leader.leads() or self.standby.leads():
+        if not self.leader.leads() or copy.leads():
             raise NoVerdictError("the leader changed before the failure")
 
     def require_leader(self) -> None:
         if not wait_until(lambda: self.leader.leads() or self.standby.leads(), TAKEOVER_MARGIN - WATCH_MARGIN):
             raise BrokenRuleError("no-leader")
 
-    def require_takeover(self, host: Host) -> None:
-        if not wait_until(host.leads, self.ttl + TAKEOVER_MARGIN):
+    def require_takeover(self, copy: Copy) -> None:
+        if not wait_until(copy.leads, self.ttl + TAKEOVER_MARGIN):
             raise BrokenRuleError("no-leader")
-        if wait_until(lambda: not host.leads(), AFTER_TAKEOVER):
+        if wait_until(lambda: not copy.leads(), AFTER_TAKEOVER):
             raise NoVerdictError("the takeover did not last")
 
     def watch_and_kill(self) -> None:
@@ -90,23 +99,23 @@ class Pair:
 
 
 def leader_cut_off(pair: Pair) -> None:
-    pair.leader.unplug()
+    pair.leader.host.unplug()
     pair.require_takeover(pair.standby)
-    pair.leader.plug()
+    pair.leader.host.plug()
     pair.watch_and_kill()
 
 
 def leader_no_quorum(pair: Pair) -> None:
     """The leader and the member that it uses most move to a switch of their own."""
     member = pair.leader.busiest_member(pair.ttl)
-    ip("lab-switch", "link", "add", "minority", "up", "type", "bridge")
-    pair.leader.note(f"cut off with {member}")
-    for port in (member, pair.leader.name):
-        ip("lab-switch", "link", "set", port, "master", "minority")
+    ip(SWITCH, "link", "add", "minority", "up", "type", "bridge")
+    pair.leader.host.note(f"cut off with {member}")
+    for port in (member, pair.leader.host.name):
+        ip(SWITCH, "link", "set", port, "master", "minority")
     pair.require_takeover(pair.standby)
     time.sleep(WATCH_MARGIN)
-    ip("lab-switch", "link", "set", member, "master", "br0")
-    pair.leader.plug()
+    ip(SWITCH, "link", "set", member, "master", "br0")
+    pair.leader.host.plug()
     pair.watch_and_kill()
 
 
@@ -118,17 +127,16 @@ def leader_frozen(pair: Pair) -> None:
 
 
 def standby_cut_off(pair: Pair) -> None:
-    pair.standby.unplug()
+    pair.standby.host.unplug()
     time.sleep(pair.ttl + OUTAGE_MARGIN)
-    pair.standby.plug()
+    pair.standby.host.plug()
     pair.watch_and_kill()
 
 
 def both_alone(pair: Pair) -> None:
-    pair.lab.act("kill", "all")
+    pair.server.kill()
     time.sleep(2 * pair.ttl + OUTAGE_MARGIN)
-    pair.lab.act("start", "all")
-    pair.lab.wait_for_quorum()
+    pair.server.start()
     pair.watch_and_kill()
 
 
@@ -142,10 +150,48 @@ def leader_blips(pair: Pair) -> None:
         raise NoVerdictError("ss aborted no connection; it needs CONFIG_INET_DIAG_DESTROY")
 
     time.sleep(pair.ttl)
-    if any(check.leads for check in pair.standby.checks):
+    # On another server, a lock can belong to a connection.
+    if isinstance(pair.server, Etcd) and any(check.leads for check in pair.standby.checks):
         raise BrokenRuleError("needless-takeover")
-    if not pair.leader.leads():
-        raise BrokenRuleError("no-leader")
+    pair.require_leader()
+
+
+def server_restart(pair: Pair) -> None:
+    pair.server.kill()
+    pair.server.start()
+    pair.watch_and_kill()
+
+
+def cut_and_restart(pair: Pair) -> None:
+    pair.leader.host.unplug()
+    pair.server.kill()
+    pair.server.start()
+    pair.require_takeover(pair.standby)
+    pair.leader.host.plug()
+    pair.watch_and_kill()
+
+
+def both_forgotten(pair: Pair) -> None:
+    if not isinstance(pair.server, Server):
+        raise NoVerdictError("etcd's hosts have no firewall")
+    pair.server.start_firewall()
+    time.sleep(pair.ttl)
+    pair.watch_and_kill()
+
+
+def leader_restarts(pair: Pair) -> None:
+    pair.leader.kill()
+    pair.leader.start()
+    pair.watch_and_kill()
+
+
+def three_copies(pair: Pair) -> None:
+    pair.add_standby(pair.third)
+    pair.standby.kill()
+    time.sleep(pair.ttl + OUTAGE_MARGIN)
+    pair.add_standby(pair.standby)
+    pair.third.kill()
+    pair.watch_and_kill()
 
 
 COUNTERPARTS = {
@@ -155,6 +201,11 @@ COUNTERPARTS = {
     "standby-cut-off": standby_cut_off,
     "both-alone": both_alone,
     "leader-blips": leader_blips,
+    "server-restart": server_restart,
+    "cut-and-restart": cut_and_restart,
+    "both-forgotten": both_forgotten,
+    "leader-restarts": leader_restarts,
+    "three-copies": three_copies,
 }
 
 
@@ -167,27 +218,33 @@ def run_round(pair: Pair, name: str) -> Run | None:
     except BrokenRuleError as error:
         run = Run(str(error))
     except NoVerdictError as error:
-        pair.leader.note(f"no verdict: {error}")
+        pair.leader.host.note(f"no verdict: {error}")
         run = None
 
-    if both_led := overlap(pair.leader.checks, pair.standby.checks):
+    copies = [pair.leader, pair.standby, pair.third]
+    if both_led := sum(overlap(one.checks, other.checks) for one, other in itertools.combinations(copies, 2)):
         return Run("two-leaders", both_led)
-    return run if pair.leader.was_observed_throughout() and pair.standby.was_observed_throughout() else None
+    return run if all(copy.was_observed_throughout() for copy in copies) else None
 
 
 def main() -> None:
     playdead, service_name, name, record = sys.argv[1:]
     service = next(service for service in services(list(PROGRAMS)) if service.name == service_name)
-    # `in-lab` removes the files.
-    shared = Path(tempfile.mkdtemp())
-    shared.chmod(0o777)
-    with (
-        prepared(service, playdead) as example,
-        open(f"{record}.log", "a") as log,
-        closing(Host("copy1", "10.77.0.21", example, shared, log)) as first,
-        closing(Host("copy2", "10.77.0.22", example, shared, log)) as second,
-    ):
-        pair = Pair(Lab(playdead), first, second, example.ttl)
+    with ExitStack() as stack:
+        log = stack.enter_context(open(f"{record}.log", "a"))
+        shared = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        shared.chmod(0o777)
+        example = stack.enter_context(prepared(service, playdead))
+        variables = Etcd.VARIABLES if service.server == ETCD else Server.VARIABLES
+        example = replace(example, environment=example.environment | variables)
+        server = Etcd(playdead) if service.server == ETCD else stack.enter_context(running_server(example, shared, log))
+
+        copies = []
+        for number in (1, 2, 3):
+            host = Host(f"copy{number}", f"10.77.0.2{number}", example, shared, log)
+            copies.append(stack.enter_context(closing(Copy(host, server.NETWORK))))
+        leader, standby, third = copies
+        pair = Pair(server, leader, standby, third, example.ttl)
         if run := run_round(pair, name):
             save_run(run, Path(record))
 

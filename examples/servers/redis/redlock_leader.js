@@ -1,0 +1,48 @@
+// Runs a job under redlock, and exits when its signal reports the loss of the lock.
+//
+// Set FIXED=1 to add a timeout and a local timer, and to make the winner wait until the old leader's timer has fired.
+
+const { once } = require("node:events");
+const { writeFileSync } = require("node:fs");
+const { setTimeout: sleep } = require("node:timers/promises");
+const Redis = require("ioredis");
+const { default: Redlock } = require("redlock");
+
+const HOST = process.env.PLAYDEAD_SERVER;
+const TTL = process.env.TTL * 1000;
+const STEP_DOWN_AFTER = TTL * 0.7;
+
+// Stands in for a job that runs until the process exits. is-leader.sh reads the file.
+function startJob() {
+  writeFileSync(`${process.env.PLAYDEAD_WORK}/leader.pid`, `${process.pid}\n`);
+}
+
+async function leadAsDocumented() {
+  const redlock = new Redlock([new Redis(HOST)], { retryCount: -1 });
+  await redlock.using(["job"], TTL, async (signal) => {
+    startJob();
+    await once(signal, "abort");
+    process.exit(1);
+  });
+}
+
+async function leadWithTimer() {
+  // ioredis replaces a connection only after this timeout.
+  const redlock = new Redlock([new Redis(HOST, { socketTimeout: TTL / 5 })]);
+  let lock = await redlock.acquire(["job"], TTL, { retryCount: -1 });
+
+  const timer = setTimeout(() => process.exit(1), STEP_DOWN_AFTER);
+  // A restart makes Redis forget the lock, so the old leader may work until its timer fires.
+  setTimeout(startJob, STEP_DOWN_AFTER + TTL / 10);
+  while (true) {
+    await sleep(TTL / 10);
+    lock = await lock.extend(TTL);
+    timer.refresh();
+  }
+}
+
+if (process.env.FIXED) {
+  leadWithTimer();
+} else {
+  leadAsDocumented();
+}

@@ -1,0 +1,2 @@
+#!/bin/sh
+exec redis-server --protected-mode no --dir "$PLAYDEAD_WORK"

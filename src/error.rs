@@ -207,7 +207,7 @@ impl From<&Error> for ErrorReport {
             error: format!("{error:#}"),
             code: exit_code(error),
             taken_name: error.downcast_ref().map(|NameTaken(name)| name.clone()),
-            with_remedy: needs_sudo(error).then(|| Missing::from(error)),
+            with_remedy: if needs_sudo(error) { Some(Missing::from(error)) } else { None },
         }
     }
 }

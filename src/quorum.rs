@@ -214,6 +214,9 @@ impl Display for QuorumStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.snapshot.summary())?;
         let reasons = self.snapshot.views.iter().filter_map(|view| Some(format!("{}: {}", view.node, view.reason()?)));
-        reasons.chain(self.notes.clone()).try_for_each(|line| write!(f, "; {line}"))
+        for line in reasons.chain(self.notes.clone()) {
+            write!(f, "; {line}")?;
+        }
+        Ok(())
     }
 }

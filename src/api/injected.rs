@@ -121,7 +121,9 @@ impl InjectedFault {
     /// [`ErrorKind::Usage`](super::ErrorKind::Usage) error.
     pub fn renew(&self, lease: Duration) -> Result<()> {
         lock(&self.fault).backend().renew(lease)?;
-        self.watcher.iter().for_each(Watcher::reschedule);
+        if let Some(watcher) = &self.watcher {
+            watcher.reschedule();
+        }
         Ok(())
     }
 

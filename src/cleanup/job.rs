@@ -144,7 +144,7 @@ impl Job {
             && let Some(status) = peek_exit(&self.child)?
         {
             let killed_at = self.watchdog.take().and_then(Watchdog::stop);
-            self.exit = killed_at.is_none().then(|| shell_code(status));
+            self.exit = if killed_at.is_some() { None } else { Some(shell_code(status)) };
             self.exit_noticed = killed_at.or_else(|| Some(Instant::now()));
         }
         Ok(self.exit_noticed.is_some())

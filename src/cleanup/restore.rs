@@ -47,7 +47,9 @@ type Results = Vec<(CleanupAction, Result<Option<ProcessId>>)>;
 pub(crate) fn execute_pending(guard: &Guard, cancel: &CancelToken) -> Result<Results> {
     let actions = guard.pending().into_iter().rev().filter(|action| !matches!(action, CleanupAction::End(_)));
     let results = execute_all(actions.collect(), Some(guard), cancel);
-    results.iter().try_for_each(|(action, _)| guard.done(action))?;
+    for (action, _) in &results {
+        guard.done(action)?;
+    }
     Ok(results)
 }
 

@@ -55,7 +55,11 @@ pub fn run() -> ExitCode {
 /// Prints the error and returns its exit code.
 fn report(error: &Error, is_lab_exec: bool) -> ExitCode {
     let failures = error.chain().find_map(|cause| cause.downcast_ref::<NodeFailures>());
-    failures.into_iter().flat_map(|failures| &failures.lines).for_each(|failure| out::error(failure));
+    if let Some(failures) = failures {
+        for line in &failures.lines {
+            out::error(line);
+        }
+    }
     let code = failures.map_or_else(|| exit_code(error), |failures| failures.exit_code);
     let needs_sudo = failures.map_or_else(|| needs_sudo(error), |failures| failures.needs_sudo);
 

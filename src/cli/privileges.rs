@@ -69,10 +69,10 @@ pub(super) fn if_available(
     credentials: Credentials,
 ) -> Result<Executor> {
     let may_use_sudo = !selectors.iter().any(|place| place.is_remote(cluster)) && sudo::is_needed()?;
-    match may_use_sudo.then(sudo::session) {
-        Some(Ok(sudo)) => Executor::through(RootSession::spawn(sudo, false, || {})?, Arc::clone(cluster), credentials),
-        _ => Ok(Executor::direct(Arc::clone(cluster))),
+    if may_use_sudo && let Ok(sudo) = sudo::session() {
+        return Executor::through(RootSession::spawn(sudo, false, || {})?, Arc::clone(cluster), credentials);
     }
+    Ok(Executor::direct(Arc::clone(cluster)))
 }
 
 /// The nodes of this host that pass the filter.

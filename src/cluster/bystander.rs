@@ -28,8 +28,10 @@ impl ResolvedNode {
             Some(format!("node {name} uses the host network"))
         } else if self.facts.detected().is_empty() {
             Some(format!("node {name} has no network"))
+        } else if first.node.name == *name {
+            None
         } else {
-            (first.node.name != *name).then(|| format!("node {name} shares the network of {}", first.node.name))
+            Some(format!("node {name} shares the network of {}", first.node.name))
         }
     }
 }

@@ -89,7 +89,10 @@ pub(crate) fn resolve_peer(target: &NetnsTarget, peer: &PeerSpec, as_process: bo
 fn look_up_pod(target: &NetnsTarget, peer: &PeerSpec) -> Option<Result<Vec<ResolvedPeer>>> {
     let (NetnsSelector::Pod(client), Host::Name(name)) = (&target.origin, &peer.host) else { return None };
     let addresses = node_facts(name, &pod::sibling(client, name).ok()?).ok()?.detected();
-    let host = (!addresses.is_empty()).then(|| Host::Node { name: name.clone(), addresses })?;
+    if addresses.is_empty() {
+        return None;
+    }
+    let host = Host::Node { name: name.clone(), addresses };
     Some(look_up_host(&target.ns, &PeerSpec { host, ..peer.clone() }))
 }
 
@@ -101,7 +104,7 @@ fn lookup_error(error: Error, target: &NetnsTarget, peer: &PeerSpec) -> Error {
             log::debug!("{error:#}");
             Error::new(UnknownPeer {
                 name: name.clone(),
-                target: (target.origin != NetnsSelector::Here).then(|| target.label.clone()),
+                target: if target.origin == NetnsSelector::Here { None } else { Some(target.label.clone()) },
                 nodes: lab_nodes(None).unwrap_or_default().into_iter().map(|node| node.name).collect(),
                 container_command: None,
                 is_in_pod: matches!(target.origin, NetnsSelector::Pod(_)),

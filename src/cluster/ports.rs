@@ -196,13 +196,15 @@ impl<'a> NamespaceListeners<'a> {
                 || (mounts.is_some() && settings::mount_namespace(pid) == mounts)
                 || root.is_some_and(|root| process::ancestors(pid).any(|ancestor| ancestor == root))
         };
-        let listener = |pid| {
+        let pids = if sockets.is_empty() { Vec::new() } else { snapshot.pids().unwrap_or_default() };
+        let mut listeners = Vec::new();
+        for pid in pids {
             let held = snapshot.processes().sockets(pid);
             let addresses: Vec<_> = sockets.iter().filter(|one| held.contains(&one.inode)).map(|one| one.at).collect();
-            (!addresses.is_empty()).then(|| Listener { pid, addresses, is_own: is_own(pid) })
-        };
-        let pids = if sockets.is_empty() { Vec::new() } else { snapshot.pids().unwrap_or_default() };
-        let mut listeners: Vec<_> = pids.into_iter().filter_map(listener).collect();
+            if !addresses.is_empty() {
+                listeners.push(Listener { pid, addresses, is_own: is_own(pid) });
+            }
+        }
         // A child that has inherited the sockets is not another server.
         listeners.dedup_by(|child, parent| child.addresses == parent.addresses);
         Self { node, listeners, open: sockets.iter().map(|one| one.at.port()).collect(), is_exclusive, is_on_host }

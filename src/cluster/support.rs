@@ -77,9 +77,14 @@ impl Cluster {
                 .target()
                 .is_some_and(|target| servers_in(&target.ns, &[]).iter().any(|one| self.is_supported_by(one)))
         };
-        (supporting.is_empty() && !resolved.iter().any(runs_one)).then(|| {
-            "found no store or Redis server among the nodes; if one runs apart from the members, add it with client = false".into()
-        })
+        if !supporting.is_empty() || resolved.iter().any(runs_one) {
+            return None;
+        }
+        Some(
+            "found no store or Redis server among the nodes; if one runs apart from the members, add it with client = \
+             false"
+                .into(),
+        )
     }
 
     /// The nodes without a check that may be the leader. Redis Sentinel names a Redis server.

@@ -174,10 +174,15 @@ fn wire_agent_to_router(layout: &Layout) -> Result<()> {
 }
 
 fn add_addresses(node: &RouteSocket, interface: &str, role: Role, segment: Segment) -> Result<()> {
-    role.nets(segment).into_iter().flatten().try_for_each(|net| node.add_address(interface, net))
+    for net in role.nets(segment).into_iter().flatten() {
+        node.add_address(interface, net)?;
+    }
+    Ok(())
 }
 
 fn add_default_routes(node: &RouteSocket, segment: Segment) -> Result<()> {
-    let gateways = Role::Router.nets(segment).into_iter().flatten();
-    gateways.map(|net| net.addr()).try_for_each(|gateway| node.add_default_route(gateway))
+    for gateway in Role::Router.nets(segment).into_iter().flatten() {
+        node.add_default_route(gateway.addr())?;
+    }
+    Ok(())
 }

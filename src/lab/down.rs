@@ -71,7 +71,7 @@ fn remove_files(lab: &str, purge: bool) -> Result<Option<PathBuf>> {
     let directory = log_directory(lab);
     let removed = if purge { gone(fs::remove_dir_all(&directory)) } else { keep_logs(&directory) };
     removed.with_context(|| format!("cannot clean up {}", directory.display()))?;
-    Ok(directory.is_dir().then_some(directory))
+    if directory.is_dir() { Ok(Some(directory)) } else { Ok(None) }
 }
 
 fn keep_logs(directory: &Path) -> io::Result<()> {

@@ -280,9 +280,13 @@ fn signal(node: &Node, signals: &[Signal], wait: impl Fn(&Process) -> Result<()>
         format!("etcd is not running on {}; start it with `playdead lab start {}/{}`", node.name, node.lab, node.name)
     })?;
     for process in &all {
-        signals.iter().try_for_each(|signal| process.signal(*signal))?;
+        for signal in signals {
+            process.signal(*signal)?;
+        }
     }
-    all.iter().try_for_each(wait)?;
+    for process in &all {
+        wait(process)?;
+    }
     Ok(first.pid)
 }
 

@@ -73,12 +73,14 @@ pub(super) fn tls_directory(lab: &str) -> PathBuf {
 pub fn labs() -> Vec<String> {
     let Ok(entries) = fs::read_dir(ETC) else { return Vec::new() };
     let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
-    let mut labs: Vec<_> = names
-        .filter_map(|name| {
-            let (lab, role) = layout::split_netns_name(&name)?;
-            is_ours(lab, role).then(|| lab.to_owned())
-        })
-        .collect();
+    let mut labs = Vec::new();
+    for name in names {
+        if let Some((lab, role)) = layout::split_netns_name(&name)
+            && is_ours(lab, role)
+        {
+            labs.push(lab.to_owned());
+        }
+    }
     labs.sort();
     labs.dedup();
     labs

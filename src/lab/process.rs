@@ -123,7 +123,7 @@ pub(super) fn kill_all(ns: &NetNs) -> Result<()> {
     let mut killed: Vec<Process> = Vec::new();
     let empty = wait_until(DYING, || match Process::all_in(ns) {
         Ok(all) => {
-            last = all.iter().try_for_each(|process| process.signal(Signal::SIGKILL));
+            last = send_sigkill(&all);
             killed.retain(|process| !all.contains(process) && !process.has_ended());
             killed.extend(all);
             killed.is_empty()
@@ -135,5 +135,13 @@ pub(super) fn kill_all(ns: &NetNs) -> Result<()> {
     });
     last?;
     ensure!(empty, "a process is still running {} s after SIGKILL", DYING.as_secs());
+    Ok(())
+}
+
+/// Stops at the first error.
+fn send_sigkill(processes: &[Process]) -> Result<()> {
+    for process in processes {
+        process.signal(Signal::SIGKILL)?;
+    }
     Ok(())
 }

@@ -216,7 +216,13 @@ fn word(text: &[u8], start: usize, open_quote: &[u8]) -> Range<usize> {
     let mut quote = own_quote.unwrap_or(open_quote);
     let mut at = start;
     while at < text.len() && text[at] != b'\n' {
-        let closes = if quote.is_empty() { quote_at(text, at) } else { text[at..].starts_with(quote).then_some(quote) };
+        let closes = if quote.is_empty() {
+            quote_at(text, at)
+        } else if text[at..].starts_with(quote) {
+            Some(quote)
+        } else {
+            None
+        };
         match closes {
             Some(closing) if ends_word(at + closing.len()) => break,
             // The word continues, as in `"it's"'$5 now'`.

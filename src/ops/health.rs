@@ -71,7 +71,9 @@ impl HealthWatch {
         let mut labels = HashSet::new();
         observers.retain(|observer| labels.insert(observer.label().to_owned()));
         let notes = validate_members(&cluster, request.needs_quorum)?;
-        request.from.iter().try_for_each(|name| cluster.target(name).map(drop))?;
+        for name in &request.from {
+            cluster.target(name)?;
+        }
         Ok((Self(Checker::Direct { cluster, observers, timeout: request.timeout }), notes))
     }
 

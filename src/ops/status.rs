@@ -53,7 +53,7 @@ impl FaultStatus {
             active: fault.is_active(),
             damage: fault.damage(),
             stale: None,
-            unrecognized: fault.meta.is_none().then(|| fault.comment.clone()),
+            unrecognized: if fault.meta.is_none() { Some(fault.comment.clone()) } else { None },
             version: fault.version.clone(),
             partition: fault.partition(),
             late_devices: fault.late.clone(),
@@ -73,7 +73,10 @@ impl FaultStatus {
 
     /// Warns about devices that were added after the fault.
     pub(crate) fn late_note(&self) -> Option<String> {
-        let late = (!self.late_devices.is_empty()).then(|| self.late_devices.join(", "))?;
+        if self.late_devices.is_empty() {
+            return None;
+        }
+        let late = self.late_devices.join(", ");
         Some(format!("{late} appeared after the fault was injected; inject it again to cover new interfaces fully"))
     }
 }

@@ -140,7 +140,9 @@ fn without_itself(
                 replaced.extend(found);
             }
         }
-        replaced.extend(is_needed.then_some(peer));
+        if is_needed {
+            replaced.push(peer);
+        }
     }
     Ok(replaced)
 }

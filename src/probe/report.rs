@@ -64,11 +64,13 @@ impl Report {
         let verdict = self.verdict.as_ref().filter(|verdict| verdict.differing().next().is_some())?;
         if verdict.expect == Expect::DeadHost {
             let is_early = |check: &Check| check.note.is_some() && check.seen.starts_with("EHOSTUNREACH");
-            return verdict.differing().any(is_early).then_some(Duration::ZERO);
+            let has_failed_early = verdict.differing().any(is_early);
+            return has_failed_early.then_some(Duration::ZERO);
         }
         let by_icmp = |check: &Check| {
             matches!(verdict.expect, Expect::Unreachable(_)) || matches!(check.probe, Probe::Udp | Probe::UdpRecverr)
         };
-        verdict.differing().all(|check| by_icmp(check) && check.seen == "silence").then_some(ICMP_REST)
+        let may_be_rate_limited = verdict.differing().all(|check| by_icmp(check) && check.seen == "silence");
+        may_be_rate_limited.then_some(ICMP_REST)
     }
 }

@@ -126,8 +126,10 @@ fn ms_between(from: Instant, to: Instant) -> f64 {
 fn first_line(data: &[u8]) -> Option<String> {
     let line = data.split(|byte| matches!(byte, b'\r' | b'\n')).next()?;
     let text = std::str::from_utf8(line).ok()?;
-    let printable = !text.is_empty() && !text.chars().any(char::is_control);
-    printable.then(|| text.chars().take(80).collect())
+    if text.is_empty() || text.chars().any(char::is_control) {
+        return None;
+    }
+    Some(text.chars().take(80).collect())
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ fn views(steps: &[(&str, RoundReport)]) -> [String; 3] {
     let mut events = Vec::new();
     let mut failed = Vec::new();
     for (id, report) in steps {
-        let reason = report.fails_drill().then(|| report.reasons.join("; "));
+        let reason = if report.fails_drill() { Some(report.reasons.join("; ")) } else { None };
         failed.extend(reason.as_ref().map(|reason| format!("step {id}, dead-host: {reason}")));
         for event in [
             Event::Begin { text: "dead-host".into(), late_ms: None },

@@ -80,31 +80,44 @@ impl RoundReport {
 
     /// What the times do not show, one sentence each.
     pub(crate) fn remarks(&self) -> Vec<String> {
-        let is_passed = self.result == RoundResult::Passed;
-        let source = self.failover_to.or(self.moved_to);
+        let mut remarks = Vec::new();
         let has_fault = self.packets.is_some();
-        let roles = self.roles.iter().map(|(role, nodes)| format!("{role} = {}", nodes.join(", ")));
+        if has_fault {
+            remarks.extend(self.roles.iter().map(|(role, nodes)| format!("{role} = {}", nodes.join(", "))));
+        }
+
+        if (self.etcd.is_none() || self.result == RoundResult::Passed)
+            && let Some(exited) = &self.exited
+        {
+            remarks.push(format!("drill restarted the client, which {exited}"));
+        }
+        if self.partly_down {
+            remarks.push(format!("errors continued between the successes; this round had {}", self.errors));
+        }
+        if let Some(endpoint) = self.failover_to.or(self.moved_to) {
+            remarks.push(format!("under the fault, the client exchanged data with {endpoint}"));
+        }
+        if let Some(line) = &self.failover_line {
+            remarks.push(format!("counted as a success under the fault: {line}"));
+        }
         let idle = self.idle_connections;
-        let line = self.failover_line.as_ref();
-        let restart = if self.etcd.is_none() || is_passed { self.exited.as_ref() } else { None };
-        let remarks = [
-            restart.map(|exited| format!("drill restarted the client, which {exited}")),
-            self.partly_down.then(|| format!("errors continued between the successes; this round had {}", self.errors)),
-            source.map(|endpoint| format!("under the fault, the client exchanged data with {endpoint}")),
-            line.map(|line| format!("counted as a success under the fault: {line}")),
-            (idle > 0).then(|| {
-                format!(
-                    "dead idle connections: {idle}; the client notices only when it writes, so a quiet watch never does"
-                )
-            }),
-            self.missing_evidence.as_ref().map(|reason| format!("judged by output only: {reason}")),
-            (self.paused_ms >= NOTABLE_PAUSE_MS && self.result != RoundResult::Untested).then(|| {
-                format!("drill itself was paused for {:.2} s, so the times are less exact", self.paused_ms / 1e3)
-            }),
-            self.hint.as_ref().map(|hint| format!("hint: {hint}")),
-        ];
-        let remarks = remarks.into_iter().flatten();
-        if has_fault { roles.chain(remarks).collect() } else { remarks.collect() }
+        if idle > 0 {
+            remarks.push(format!(
+                "dead idle connections: {idle}; the client notices only when it writes, so a quiet watch never does"
+            ));
+        }
+
+        if let Some(reason) = &self.missing_evidence {
+            remarks.push(format!("judged by output only: {reason}"));
+        }
+        if self.paused_ms >= NOTABLE_PAUSE_MS && self.result != RoundResult::Untested {
+            let seconds = self.paused_ms / 1e3;
+            remarks.push(format!("drill itself was paused for {seconds:.2} s, so the times are less exact"));
+        }
+        if let Some(hint) = &self.hint {
+            remarks.push(format!("hint: {hint}"));
+        }
+        remarks
     }
 
     /// The measurements and the remarks in one line.

@@ -276,7 +276,9 @@ impl<'a> Story<'a> {
     }
 
     fn add_evidence(&mut self, evidence: HealthEvidence) {
-        self.evidence.extend((!self.evidence.contains(&evidence)).then_some(evidence));
+        if !self.evidence.contains(&evidence) {
+            self.evidence.push(evidence);
+        }
     }
 
     /// What the health of the members is based on.

@@ -102,8 +102,12 @@ pub(crate) fn injected_text(injected: &Injected, end: HeldUntil, held_for: Optio
     let line = |(part, CommitResult { closed, took, .. }): (&InjectedPart, &CommitResult)| {
         format!("{}{closed} [{:.1} ms]\n", fault_line(&part.place, &part.fault, &lifetime), took.as_secs_f64() * 1e3)
     };
-    let summary = (is_remote && faults.len() > 1).then(|| format!("active {extent} [{accuracy}]\n"));
-    injected.commits().map(line).chain(summary).chain([round_trip(&faults)]).collect()
+    let mut lines: Vec<_> = injected.commits().map(line).collect();
+    if is_remote && faults.len() > 1 {
+        lines.push(format!("active {extent} [{accuracy}]\n"));
+    }
+    lines.push(round_trip(&faults));
+    lines.concat()
 }
 
 pub(crate) fn injected_document(injected: &Injected, held_for: Option<Duration>) -> Value {

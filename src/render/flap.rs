@@ -111,7 +111,9 @@ fn timing(report: &FlapReport) -> String {
         let [planned, done] = [transition.edge.at, transition.done].map(second);
         table.add_row([name_of(transition.edge).into(), planned, done, late(transition.done), late(transition.woke)]);
     }
-    table.column_iter_mut().skip(1).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
+    for column in table.column_iter_mut().skip(1) {
+        column.set_cell_alignment(CellAlignment::Right);
+    }
     let mut text = table::text(&table);
     if let Some(more) = report.transitions.len().checked_sub(MAX_EDGES_SHOWN).filter(|more| *more > 0) {
         let _ = writeln!(text, "and {more} more (use --json to list all)");

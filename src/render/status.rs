@@ -37,7 +37,9 @@ fn text(faults: &[FaultStatus]) -> String {
     };
     let stale: BTreeSet<_> = faults.iter().filter_map(stale_line).collect();
     let warnings: String = stale.into_iter().chain(faults.iter().map(notes)).collect();
-    blocks.extend((!warnings.is_empty()).then_some(warnings));
+    if !warnings.is_empty() {
+        blocks.push(warnings);
+    }
     blocks.join("\n")
 }
 

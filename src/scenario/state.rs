@@ -38,10 +38,11 @@ impl Runner<'_> {
     /// Describes the deadlock of a StatefulSet, if that is why the cluster has no quorum.
     pub(super) fn stateful_set_deadlock(&self) -> Option<String> {
         let cluster = &self.context.cluster;
-        stateful_set_deadlock(
-            cluster,
-            &cluster.has_kube_pods().then(|| self.check_health(Evidence::Active, &[]))?.ok()?,
-        )
+        if !cluster.has_kube_pods() {
+            return None;
+        }
+        let snapshot = self.check_health(Evidence::Active, &[]).ok()?;
+        stateful_set_deadlock(cluster, &snapshot)
     }
 
     pub(super) fn check_health(&self, evidence: Evidence, from: &[String]) -> Result<Snapshot> {

@@ -208,9 +208,14 @@ fn sudoers_advice_for(user: &str, program: &Path) -> String {
 }
 
 fn escape(word: &str, special: &str) -> String {
-    word.chars()
-        .flat_map(|character| special.contains(character).then_some('\\').into_iter().chain([character]))
-        .collect()
+    let mut escaped = String::new();
+    for character in word.chars() {
+        if special.contains(character) {
+            escaped.push('\\');
+        }
+        escaped.push(character);
+    }
+    escaped
 }
 
 #[cfg(test)]

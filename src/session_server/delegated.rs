@@ -40,7 +40,9 @@ impl Delegated {
                 let cluster = cluster.import();
                 reject_node_paths(&cluster)?;
                 EtcdCluster::use_access(*etcd_access);
-                verbose.then(enable_logging);
+                if verbose {
+                    enable_logging();
+                }
                 self.executor = Some(Executor::direct(Arc::new(cluster)));
                 Value::Null
             }

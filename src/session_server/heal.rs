@@ -98,7 +98,10 @@ impl Healing<'_> {
         // Listing the namespace takes longer with every fault in it.
         let named: Option<BTreeSet<_>> = self.names.iter().map(|text| self.active_slot(text, target)).collect();
         if let Some(slots) = named.filter(|slots| !slots.is_empty()) {
-            return slots.iter().try_for_each(|slot| self.heal_own(slot, None, vec![opened.label.clone()]));
+            for slot in &slots {
+                self.heal_own(slot, None, vec![opened.label.clone()])?;
+            }
+            return Ok(());
         }
 
         for (_, listed) in find_active(std::iter::once(opened.try_clone()), self.names) {

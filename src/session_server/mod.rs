@@ -48,12 +48,15 @@ pub(crate) fn run(
     is_strict: bool,
     enable_logging: fn(),
 ) -> Result<ExitCode> {
-    let sudo_denial = match (selectors.is_empty() && sudo::is_needed()?).then(sudo::session) {
-        Some(Ok(sudo)) => return relay::run(sudo, is_strict),
-        // Without sudo the session continues, because some requests need no privileges.
-        Some(Err(denial)) => Some(denial),
-        None => None,
-    };
+    let mut sudo_denial = None;
+    if selectors.is_empty() && sudo::is_needed()? {
+        match sudo::session() {
+            Ok(sudo) => return relay::run(sudo, is_strict),
+            // Without sudo the session continues, because some requests need no privileges.
+            Err(denial) => sudo_denial = Some(denial),
+        }
+    }
+
     let mut session = Session {
         home: Targets::open(cluster, selectors)?.into_single("a session")?,
         is_restricted: is_started_for_other_user(),

@@ -33,7 +33,10 @@ impl Operation {
     /// Removes the `key` of a request that injects a fault.
     pub(super) fn take_key(request: &mut Map<String, Value>) -> Result<Option<String>, Usage> {
         let injects = request.get("do").is_some_and(|operation| operation == "inject" || operation == "partition");
-        injects.then(|| request.remove("key")).flatten().map(parse).transpose()
+        if !injects {
+            return Ok(None);
+        }
+        request.remove("key").map(parse).transpose()
     }
 
     pub(super) fn names_fault(&self) -> bool {

@@ -456,14 +456,16 @@ impl DrillArgs {
 
     /// The peers and filters that all rounds share, and a name that no other fault has.
     pub(crate) fn fault_request(&self) -> FaultRequest {
+        let mut scope = self.scope.clone();
+        if scope.is_none() && self.jobs() > Some(1) {
+            scope = Some(ProgramScope::Command(ProcessId::own()));
+        }
+
         FaultRequest {
             name: format!("drill-{:08x}", fastrand::u32(..)).parse().ok(),
             with: entries(&self.with),
             except: entries(&self.except),
-            scope: self
-                .scope
-                .clone()
-                .or_else(|| (self.jobs() > Some(1)).then(|| ProgramScope::Command(ProcessId::own()))),
+            scope,
             connects_to: self.connects_to.as_deref().map(entries),
             allow_lockout: self.allow_lockout || self.dry_run,
             allow_host_network: self.allow_host_network,

@@ -57,7 +57,7 @@ impl DrillLabArgs {
             ("--etcd-host-names", self.etcd_host_names),
             ("--etcd-flag", !self.etcd_flag.is_empty()),
         ];
-        options.into_iter().find_map(|(name, is_given)| is_given.then_some(name))
+        options.into_iter().find(|(_, is_given)| *is_given).map(|(name, _)| name)
     }
 
     pub(crate) fn check(&self) -> Result<(), Usage> {

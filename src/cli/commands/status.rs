@@ -16,6 +16,7 @@ pub(in crate::cli) fn run(selection: &Selection, watch: bool, json: bool) -> Res
         let report = executor.status(search.clone())?;
         out::notes(&report.notes);
         let has_result = report.errors.is_empty() || !report.faults.is_empty();
-        Ok((has_result.then(|| render::status::render(&report)), report.errors))
+        let rendered = if has_result { Some(render::status::render(&report)) } else { None };
+        Ok((rendered, report.errors))
     })
 }

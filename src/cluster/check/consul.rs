@@ -99,7 +99,10 @@ fn is_server(endpoint: &Endpoint) -> Result<Option<bool>, QueryError> {
     let ports = Snapshot::of(ns).listening_ports().map_err(|error| QueryError::Local(format!("{error:#}")))?;
     let listens_on = |port: &u16| ports.contains(port);
     // Behind a forwarded port, the agent is in another namespace.
-    Ok(listens_on(&endpoint.address.port()).then(|| raft_ports.iter().any(listens_on)))
+    if !listens_on(&endpoint.address.port()) {
+        return Ok(None);
+    }
+    Ok(Some(raft_ports.iter().any(listens_on)))
 }
 
 fn known_leader(endpoint: &Endpoint) -> Result<Option<String>, QueryError> {

@@ -221,7 +221,8 @@ impl<'a> Client<'a> {
         let from_port = |port: u16| {
             let endpoint = Endpoint { address: SocketAddr::new(client.ip(), port), ..*self.endpoint };
             let members: Vec<Member> = get_from_peer_port(&endpoint, "/members").ok()?.json().ok()?;
-            members.iter().any(|member| member.id == own_id).then_some(members)
+            let has_own_id = members.iter().any(|member| member.id == own_id);
+            has_own_id.then_some(members)
         };
         let mut ports = vec![client.port().saturating_add(1), DEFAULT_PEER_PORT];
         ports.dedup();
@@ -358,7 +359,7 @@ fn parse_metrics(metrics: &str) -> Option<Status> {
     let [is_leader, has_leader, is_learner] =
         ["is_leader", "has_leader", "is_learner"].map(|gauge| after(&format!("etcd_server_{gauge} ")) == Some("1"));
     Some(Status {
-        leader: is_leader.then(|| id.clone()),
+        leader: if is_leader { Some(id.clone()) } else { None },
         id,
         cluster_id: None,
         has_leader,

@@ -63,8 +63,10 @@ fn patroni_quorum(status: &Value, age: i64) -> Quorum {
         None
     } else if age > PATRONI_MAX_AGE_SECONDS {
         Some(format!("the DCS was last reached {age} s ago"))
+    } else if status["cluster_unlocked"] == true {
+        Some("no member holds the leader lock".to_owned())
     } else {
-        (status["cluster_unlocked"] == true).then(|| "no member holds the leader lock".to_owned())
+        None
     };
     // Patroni 4 renamed the role.
     let is_primary = status["role"] == "primary" || status["role"] == "master";

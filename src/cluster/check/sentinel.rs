@@ -140,7 +140,10 @@ fn check_master(sentinel: &Endpoint, addresses: &[SocketAddr]) -> Result<Quorum,
 /// A sentinel keeps reporting a master that is down until the failover has finished.
 fn working_master(master: &[String]) -> Option<(&str, u16)> {
     let field = |key: &str| fields(master, key).next();
-    (field("flags")? == "master").then_some((field("ip")?, field("port")?.parse().ok()?))
+    if field("flags")? != "master" {
+        return None;
+    }
+    Some((field("ip")?, field("port")?.parse().ok()?))
 }
 
 /// Resolves a name where the sentinel runs. The resolver has no deadline of its own, and a fault may have cut off the

@@ -76,7 +76,10 @@ impl TlsFiles {
             _ => bail!(Usage("a client certificate needs both cert and key".into())),
         };
         let cacert = self.cacert.as_deref().map(|path| read_valid(path, roots)).transpose()?;
-        Ok((cacert.is_some() || client.is_some()).then_some(Tls { cacert, client }))
+        if cacert.is_none() && client.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(Tls { cacert, client }))
     }
 }
 

@@ -43,7 +43,7 @@ fn parse(name: &str, response: &str) -> Answer {
                 // An ensemble has no id, but a standalone server is not part of one.
                 cluster_id: Some(if mode == "standalone" { format!("standalone {name}") } else { "ensemble".into() }),
                 // Followers do not report their leader.
-                leader: matches!(mode, "leader" | "standalone").then(|| name.to_owned()),
+                leader: if matches!(mode, "leader" | "standalone") { Some(name.to_owned()) } else { None },
                 // The upper half of a zxid is the epoch.
                 term: zxid.map(|zxid| zxid >> 32),
                 voter: Some(mode != "observer"),

@@ -192,8 +192,11 @@ impl MemberQuery<'_> {
         let may_listen_elsewhere = peer_port_is_open
             && (self.vantage != Vantage::Observer || listing.is_some_and(|listing| listing.is_guessed));
         let owns_loopback = may_listen_elsewhere && self.vantage == (Vantage::Own { owns_loopback: true });
-        let loopback = self.node.port_evidence.client_loopback.filter(|_| self.vantage != Vantage::Observer);
-        if let Some(loopback) = loopback.or(owns_loopback.then_some(Ipv4Addr::LOCALHOST.into()))
+        let mut loopback = self.node.port_evidence.client_loopback.filter(|_| self.vantage != Vantage::Observer);
+        if loopback.is_none() && owns_loopback {
+            loopback = Some(Ipv4Addr::LOCALHOST.into());
+        }
+        if let Some(loopback) = loopback
             && result == Err(QueryError::Refused)
         {
             result = self.query_client_port(check, &[(loopback, port).into()]);

@@ -53,7 +53,9 @@ impl Observer {
 pub(crate) fn validate_members(cluster: &Cluster, needs_quorum: bool) -> Result<Vec<String>> {
     cluster.require_members()?;
     if needs_quorum {
-        cluster.possible_voters().try_for_each(|member| member.require(Question::Quorum)).map_err(Usage)?;
+        for member in cluster.possible_voters() {
+            member.require(Question::Quorum).map_err(Usage)?;
+        }
     }
     let note = |ResolvedNode { node, state, .. }| match state {
         // In a test that expects no quorum, a mistyped name would pass.

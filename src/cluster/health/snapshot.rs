@@ -41,8 +41,12 @@ impl Snapshot {
             if reported.iter().any(|view| view.node == node.name && view.answer.is_removed) {
                 voter = Some(false);
             }
-            views.iter_mut().filter(|view| view.node == node.name).for_each(|view| view.answer.voter = voter);
-            voters.extend((voter != Some(false)).then_some(&node.name));
+            for view in views.iter_mut().filter(|view| view.node == node.name) {
+                view.answer.voter = voter;
+            }
+            if voter != Some(false) {
+                voters.push(&node.name);
+            }
         }
         for view in &mut views {
             if let Some(name) = leader_node(&view.answer, &reported, nodes) {
@@ -76,7 +80,8 @@ impl Snapshot {
         let trusted = || self.views.iter().filter(|view| view.quorum() == Some(true) && view.answer.leader.is_some());
         let newest = trusted().max_by_key(|view| view.answer.term)?;
         let mut same_term = trusted().filter(|view| view.answer.term == newest.answer.term);
-        same_term.all(|view| view.answer.leader == newest.answer.leader).then_some(newest)
+        let is_unanimous = same_term.all(|view| view.answer.leader == newest.answer.leader);
+        is_unanimous.then_some(newest)
     }
 
     /// A node name, or the cluster's own reference if no node matches it.

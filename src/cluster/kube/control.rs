@@ -84,7 +84,7 @@ impl KubePod {
             let now = self.get()?.filter(|now| now.metadata.uid == old.metadata.uid);
             // The API marks the pod before it answers the request.
             ensure!(now.as_ref().is_none_or(Pod::is_terminating), self.no_effect("delete", "was not deleted"));
-            Ok(is_down(now.as_ref())?.then_some(()))
+            if is_down(now.as_ref())? { Ok(Some(())) } else { Ok(None) }
         })?;
         let seconds = EXIT_TIMEOUT.as_secs();
         ensure!(down.is_some(), "pod {} is still terminating after {seconds} s", self.qualified_name());

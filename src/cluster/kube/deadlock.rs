@@ -31,14 +31,16 @@ fn describe(set: &Workload, pods: &[Pod], blocker: &str, voters: &[&str], now: T
         && names[first_unready] == blocker
         && fails_readiness_probe(find(blocker)?, now)
         && available < quorum;
-    is_deadlocked.then(|| {
-        format!(
-            "deadlock: {blocker} fails its readiness probe without a quorum ({quorum} of {total} members), but \
-             StatefulSet {name} has podManagementPolicy OrderedReady and will not create {} until {blocker} is ready; \
-             use podManagementPolicy Parallel, or a readiness probe that needs no quorum",
-            missing.join(" and ")
-        )
-    })
+    if !is_deadlocked {
+        return None;
+    }
+
+    Some(format!(
+        "deadlock: {blocker} fails its readiness probe without a quorum ({quorum} of {total} members), but \
+         StatefulSet {name} has podManagementPolicy OrderedReady and will not create {} until {blocker} is ready; \
+         use podManagementPolicy Parallel, or a readiness probe that needs no quorum",
+        missing.join(" and ")
+    ))
 }
 
 /// Whether an unready pod has had enough time to pass its probes.

@@ -98,9 +98,10 @@ impl Kubectl {
     /// Returns `None` if kubectl prints nothing.
     fn query<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<Option<T>> {
         let text = self.run(&[&["--output=json"], arguments].concat())?;
-        (!text.trim().is_empty())
-            .then(|| serde_json::from_str(&text).context("unexpected output from kubectl"))
-            .transpose()
+        if text.trim().is_empty() {
+            return Ok(None);
+        }
+        serde_json::from_str(&text).map(Some).context("unexpected output from kubectl")
     }
 
     /// Returns what kubectl prints.

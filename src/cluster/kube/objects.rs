@@ -216,8 +216,13 @@ impl Workload {
             "DoesNotExist" => format!("!{key}"),
             _ => format!("{key} {} ({})", operator.to_lowercase(), values.join(",")),
         };
-        let labels = (!match_labels.is_empty()).then(|| selector(match_labels));
-        labels.into_iter().chain(match_expressions.iter().map(term)).collect::<Vec<_>>().join(",")
+
+        let mut terms = Vec::new();
+        if !match_labels.is_empty() {
+            terms.push(selector(match_labels));
+        }
+        terms.extend(match_expressions.iter().map(term));
+        terms.join(",")
     }
 
     /// The pods that a StatefulSet should have, in the order in which it creates them.

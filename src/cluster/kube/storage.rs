@@ -36,7 +36,7 @@ fn volatile_storage(pod: &PodSpec, is_member: bool) -> Option<String> {
 
     let may_have_data = is_member || pod.volumes.iter().any(|volume| has_source(volume, &VOLATILE_SOURCES));
     let is_volatile = may_have_data && !pod.volumes.iter().any(is_persistent);
-    is_volatile.then(|| "has no persistent volume".into())
+    if is_volatile { Some("has no persistent volume".into()) } else { None }
 }
 
 /// The absolute path in `--data-dir` or `ETCD_DATA_DIR`. The option may be in a shell script.

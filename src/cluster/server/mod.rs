@@ -49,7 +49,8 @@ impl Server {
             // A running Redis shows its mode in its title.
             Self::Redis if has(&["--sentinel", "[sentinel]"]) => Some(Self::Of(Check::RedisSentinel)),
             _ if is_etcd_proxy(words) => None,
-            _ => (subcommands.is_empty() || has(subcommands)).then(|| server.clone()),
+            _ if subcommands.is_empty() || has(subcommands) => Some(server.clone()),
+            _ => None,
         }
     }
 

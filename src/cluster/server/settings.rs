@@ -103,7 +103,8 @@ impl<'a> Settings<'a> {
     pub(crate) fn declared(&self) -> SystemPorts {
         let only = |ports: Vec<Vec<u16>>| {
             let first = ports.into_iter().find(|ports| !ports.is_empty())?;
-            first.iter().all(|port| *port == first[0]).then_some(first[0])
+            let are_equal = first.iter().all(|port| *port == first[0]);
+            are_equal.then_some(first[0])
         };
         let client = only(self.client_ports());
         SystemPorts { client, peer: if self.has_one_port() { client } else { only(self.peer_ports()) } }

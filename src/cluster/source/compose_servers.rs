@@ -68,7 +68,9 @@ impl<'a> Container<'a> {
             Some(Server::Redis) if self.details.is_running() => {}
             Some(guess) if servers.is_empty() => {
                 is_treated_as_client = guess.check().is_some_and(|check| self.is_client(check, all));
-                servers.extend((!is_treated_as_client).then(|| guess.clone()));
+                if !is_treated_as_client {
+                    servers.push(guess.clone());
+                }
             }
             _ => {}
         }

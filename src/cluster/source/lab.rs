@@ -13,13 +13,18 @@ use crate::linux::netns::NetNs;
 pub(crate) fn lab_nodes(name: Option<&str>) -> Result<Vec<Node>> {
     let node = |node: lab::Node| {
         let location = NodeLocation::Lab(format!("{}/{}", node.lab, node.name));
+        let check = node.role.is_etcd().then_some(Check::Etcd);
         Node {
-            log: node.role.is_etcd().then(|| lab::log_directory(&node.lab).join(&node.name).join("log")),
+            log: if node.role.is_etcd() {
+                Some(lab::log_directory(&node.lab).join(&node.name).join("log"))
+            } else {
+                None
+            },
             addresses: node.addresses,
             directory: "/".into(),
             // The lab has chosen the ports.
             port_origins: PortOrigins::default(),
-            ..Node::new(node.name, Some(location), node.role.is_etcd().then_some(Check::Etcd))
+            ..Node::new(node.name, Some(location), check)
         }
     };
     Ok(lab::nodes(&lab::choose(name)?).into_iter().filter(|node| !node.addresses.is_empty()).map(node).collect())

@@ -31,7 +31,8 @@ pub(crate) fn parse_naming_fields<T: DeserializeOwned>(text: &str, name: fn(&str
     serde_path_to_error::deserialize(whole).map_err(|error| {
         // `Spanned` looks like a struct to serde.
         let field = error.path().to_string().replace(".$__serde_spanned_private_value", "");
-        at(text, (field != ".").then(|| name(&field)).as_deref(), error.inner())
+        let field = if field == "." { None } else { Some(name(&field)) };
+        at(text, field.as_deref(), error.inner())
     })
 }
 

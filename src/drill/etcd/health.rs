@@ -128,7 +128,10 @@ impl HealthLog {
         let [.., earlier, latest] = &checks[..] else { return None };
         let is_steady = earlier.start > since && earlier.is_healthy && latest.is_healthy;
         let (leader, _) = latest.leadership.as_ref()?;
-        (is_steady && earlier.leadership == latest.leadership).then(|| leader.clone())
+        if !is_steady || earlier.leadership != latest.leadership {
+            return None;
+        }
+        Some(leader.clone())
     }
 
     /// The end of the first check that began after `since` and found a quorum.
@@ -178,7 +181,7 @@ mod tests {
             HealthCheck {
                 start,
                 end: start + Duration::from_millis(100),
-                leadership: (!text.starts_with('-')).then(|| (text[..1].to_owned(), None)),
+                leadership: if text.starts_with('-') { None } else { Some((text[..1].to_owned(), None)) },
                 is_healthy: with_quorum.len() == 3,
                 with_quorum: names(with_quorum),
                 isolated: names(isolated),

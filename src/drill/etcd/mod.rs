@@ -69,8 +69,12 @@ pub(crate) struct PrivateLabs {
 impl EtcdOptions {
     /// The `kind` of each round in its report, in order.
     pub(super) fn round_names(&self) -> Vec<&'static str> {
-        let baseline = (!self.plans.is_empty()).then_some(BASELINE_KIND);
-        baseline.into_iter().chain(self.plans.iter().map(|plan| plan.name)).collect()
+        let mut names = Vec::new();
+        if !self.plans.is_empty() {
+            names.push(BASELINE_KIND);
+        }
+        names.extend(self.plans.iter().map(|plan| plan.name));
+        names
     }
 
     /// The rounds with a fault, each with its number.

@@ -19,7 +19,7 @@ impl Etcd {
     pub(crate) fn left_out(&self, plan: &Plan) -> Option<Outcome> {
         let volatile = self.volatile_member.as_ref()?;
         let ends_members = plan.needs().any(|need| matches!(need, Need::Verb(Verb::Kill | Verb::Stop)));
-        ends_members.then(|| Outcome::VolatileData(volatile.clone()))
+        if ends_members { Some(Outcome::VolatileData(volatile.clone())) } else { None }
     }
 
     /// Fails if the round cannot be applied to this cluster.

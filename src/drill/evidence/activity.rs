@@ -330,7 +330,9 @@ impl Connection {
             let from = continued.map_or(self.time_of_write(at, &now), |wait| wait.from);
             self.waits.push(Wait { from, until: at, unacknowledged });
         }
-        self.receipts.extend(has_received.then_some(at));
+        if has_received {
+            self.receipts.push(at);
+        }
         if has_written || has_received {
             self.transfers.push(Transfer::between(at, &before, &now));
         }

@@ -35,7 +35,8 @@ impl Evidence<'_> {
     pub(super) fn last_success_during_fault(&self) -> Option<Duration> {
         let last = self.trace.successes().rfind(|at| *at < self.fault.ended())?;
         let delay = if self.assume == Assume::Worst { self.trace.pauses.just_before(last) } else { Duration::ZERO };
-        (last >= self.earliest_success_during_fault() + delay).then_some(last)
+        let is_during_fault = last >= self.earliest_success_during_fault() + delay;
+        is_during_fault.then_some(last)
     }
 
     pub(crate) fn is_down_throughout(&self) -> bool {
@@ -89,7 +90,10 @@ impl Evidence<'_> {
             None if self.limits.is_strict => "--strict".into(),
             None => return None,
         };
-        self.do_errors_keep_returning().then(|| format!("errors kept returning between the successes ({option})"))
+        if !self.do_errors_keep_returning() {
+            return None;
+        }
+        Some(format!("errors kept returning between the successes ({option})"))
     }
 
     /// Whether to extend the fault, because the errors that fail the round may have been the last ones.

@@ -69,7 +69,8 @@ impl Pace {
     /// operation from before `since`.
     pub(super) fn steady_streak(self, trace: &Trace, since: Duration, now: Duration, assume: Assume) -> Option<Streak> {
         let streak = trace.streak(since, now, self.stall(), assume)?;
-        (trace.pauses.unpaused(streak.first, streak.last) >= self.settle).then_some(streak)
+        let has_settled = trace.pauses.unpaused(streak.first, streak.last) >= self.settle;
+        has_settled.then_some(streak)
     }
 }
 

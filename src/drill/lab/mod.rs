@@ -231,7 +231,10 @@ impl Etcd {
     /// Ends the members' side of connections that the service has ended. A fault may have dropped the close, and the
     /// member would then count their watches until its next keepalive.
     pub(super) fn drop_connections(&self, members: &[String], ended: &[Ends]) -> Result<()> {
-        members.iter().try_for_each(|member| abort_connections(&self.checked.target(member)?.ns, ended))
+        for member in members {
+            abort_connections(&self.checked.target(member)?.ns, ended)?;
+        }
+        Ok(())
     }
 
     pub(super) fn has_v2_client(&self) -> bool {

@@ -34,7 +34,10 @@ impl PeerOptions {
             return Err("--jobs cannot be used with --request, because all rounds would call the same service".into());
         }
         options.check()?;
-        self.rounds(options).iter().flat_map(Round::faults).try_for_each(|request| cluster.check_request(&request))
+        for request in self.rounds(options).iter().flat_map(Round::faults) {
+            cluster.check_request(&request)?;
+        }
+        Ok(())
     }
 
     /// The round without a fault, and then one for each kind.
@@ -99,7 +102,11 @@ impl Round<'_> {
     /// The hung process with which a power cycle begins. It acknowledges a request or a handshake, so that the client
     /// has nothing to retransmit and learns nothing of the reboot. Peers without a port are replaced by the `endpoints` in use.
     pub(super) fn prelude(&self, endpoints: &[SocketAddr]) -> Option<FaultRequest> {
-        let mut request = (self.kind == Some(DrillKind::PowerCycle)).then(|| self.fault(Kind::HungProcess(None)))?;
+        if self.kind != Some(DrillKind::PowerCycle) {
+            return None;
+        }
+
+        let mut request = self.fault(Kind::HungProcess(None));
         if request.check().is_err() {
             request.peers =
                 Arc::new(endpoints.iter().filter_map(|endpoint| endpoint.to_string().parse().ok()).collect());

@@ -102,7 +102,7 @@ impl Client {
             service: running_service,
             operation: None,
             watched: WatchedService::default(),
-            exec_watch: may_be_container.then(ExecWatch::default),
+            exec_watch: if may_be_container { Some(ExecWatch::default()) } else { None },
             always: None,
             when_alone: None,
             requests: options.service.as_ref().map(|service| Requests::new(service, &launcher)).transpose()?,
@@ -161,7 +161,9 @@ impl Client {
 
     /// Ends the pending requests, which then count neither as successes nor as errors.
     pub(crate) fn abandon_requests(&mut self) {
-        self.requests.iter_mut().for_each(|requests| requests.abandon_all(&self.log));
+        if let Some(requests) = &mut self.requests {
+            requests.abandon_all(&self.log);
+        }
     }
 
     /// Does whatever is due. No run or request starts between calls.
@@ -224,12 +226,13 @@ impl Client {
             self.last_line = printed.last_line;
             let is_rerun = self.is_supervised || log.judge == Some(Judge::ExitCode);
             let pause = if is_rerun { RERUN_PAUSE } else { RESTART_PAUSE };
-            self.next_start = (is_rerun || self.may_exit).then(|| Instant::now() + pause);
+            self.next_start = if is_rerun || self.may_exit { Some(Instant::now() + pause) } else { None };
         }
         if service.current_run().is_none() && self.next_start.is_some_and(|start| Instant::now() >= start) {
             let started = service.start(&mut self.launcher, &self.log)? - self.start;
             let log = &mut *lock(&self.log);
-            self.operation = (log.judge == Some(Judge::ExitCode)).then(|| log.trace.begin_operation(started));
+            let is_command = log.judge == Some(Judge::ExitCode);
+            self.operation = if is_command { Some(log.trace.begin_operation(started)) } else { None };
         }
         Ok(())
     }

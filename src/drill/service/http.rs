@@ -70,9 +70,9 @@ impl HttpRequest {
             let connect = || connect(&addresses, &slot);
             let (status, body) = get_over(namespace.map_or_else(|| Ok(connect()), |ns| ns.run(connect))??, &url)?;
             let mut printed = Printed::default();
-            body.lines()
-                .filter(|line| !line.trim().is_empty())
-                .for_each(|line| printed.add(&patterns, Stream::Stdout, line));
+            for line in body.lines().filter(|line| !line.trim().is_empty()) {
+                printed.add(&patterns, Stream::Stdout, line);
+            }
             Ok(match printed.failure(&patterns, (200..400).contains(&status)) {
                 Some(details) => Err(format!("HTTP {status}{details}")),
                 None if status >= 300 => Ok(Reply::Redirect(status)),

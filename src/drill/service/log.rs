@@ -69,7 +69,8 @@ impl Printed {
         // A failing command explains itself on stderr, and the two streams are not read in order.
         let line = suffix(self.error_match.as_ref().or(self.last_on_stderr.as_ref()).or(self.last_line.as_ref()));
         let details = if lacks_ok { format!(" without a match for --ok{line}") } else { line };
-        (!has_good_status || lacks_ok || self.error_match.is_some()).then_some(details)
+        let has_failed = !has_good_status || lacks_ok || self.error_match.is_some();
+        has_failed.then_some(details)
     }
 }
 

@@ -79,7 +79,9 @@ mod tests {
             ("retrying after Error: refused\nlost etcd", "lost etcd"),
         ] {
             let mut messages = Messages::default();
-            output.lines().for_each(|line| messages.add(line));
+            for line in output.lines() {
+                messages.add(line);
+            }
             messages.end_at_crash();
             assert_eq!(messages.lines().last().unwrap(), last);
         }

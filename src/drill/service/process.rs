@@ -81,6 +81,7 @@ pub(crate) struct CheckRun {
 impl Launcher {
     /// Starts commands in playdead's own namespace, without patterns, TLS variables or container options.
     pub(crate) fn new(setup: &Setup, guard: &Guard, observer: ObserverHandle) -> Self {
+        let tracks_usage = setup.etcd.is_some() || setup.lab.is_some();
         Self {
             template: setup.template.clone(),
             privilege: setup.privilege.clone(),
@@ -95,7 +96,7 @@ impl Launcher {
             container_options: ContainerOptions::default(),
             engine_calls: Arc::clone(&setup.engine_calls),
             footprint: Arc::clone(&setup.footprint),
-            usage: (setup.etcd.is_some() || setup.lab.is_some()).then(|| (Instant::now(), Usage::default())),
+            usage: if tracks_usage { Some((Instant::now(), Usage::default())) } else { None },
         }
     }
 
@@ -238,7 +239,7 @@ impl Process {
 
     /// Its exit code, if it has exited.
     pub(super) fn exit(&mut self) -> Result<Option<u8>> {
-        Ok(self.job.has_ended()?.then_some(self.job.exit).flatten())
+        if self.job.has_ended()? { Ok(self.job.exit) } else { Ok(None) }
     }
 
     /// Takes the process if it has exited, or has run for longer than `limit`.

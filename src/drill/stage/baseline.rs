@@ -159,5 +159,5 @@ fn advice_after_delay(log: &Log) -> Option<String> {
         return None;
     }
     let advice: Vec<_> = advice::for_listening_client(log).into_iter().chain(advice::for_errors_only(log)).collect();
-    (!advice.is_empty()).then(|| advice.join("; "))
+    if advice.is_empty() { None } else { Some(advice.join("; ")) }
 }

@@ -88,8 +88,11 @@ impl RoundContext<'_> {
         service: Option<RunningService>,
         faults: Vec<Fault>,
     ) -> Result<Client> {
-        let own = (!options.is_inside).then_some(TargetSelector::Namespace(NetnsSelector::Here));
-        let observer = self.observe(faults, own.into_iter().chain(options.selectors.clone()).collect())?;
+        let mut selectors = options.selectors.clone();
+        if !options.is_inside {
+            selectors.insert(0, TargetSelector::Namespace(NetnsSelector::Here));
+        }
+        let observer = self.observe(faults, selectors)?;
         Client::new(self.setup, self.guard, options, judge, service, observer)
     }
 }

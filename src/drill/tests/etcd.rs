@@ -263,8 +263,11 @@ fn every_watch_and_every_key_with_a_lease_must_return() {
     let recovered = || service("all-silent").errors(2100..12_000).ok(12_100..END);
     let change = |case, time, later| with_watches(case, |at| if at < time { [3, 0] } else { later });
     let offline = |case: Case| case.with(|case| case.limits.allows_offline = true);
-    let unanswered =
-        |etcd: &mut Recording| etcd.seen.censuses[2..].iter_mut().for_each(|(_, census)| census.watches.clear());
+    let unanswered = |etcd: &mut Recording| {
+        for (_, census) in &mut etcd.seen.censuses[2..] {
+            census.watches.clear();
+        }
+    };
     check(vec![
         ("all move", change(moved(), 6000, [0, 3]), Passed, "failover"),
         ("all move late", change(moved(), 9000, [0, 3]), Untested, "3 of 3 watches missing"),

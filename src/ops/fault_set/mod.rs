@@ -112,7 +112,9 @@ impl<K: Ord + Clone, B: Backend + ?Sized> FaultSet<K, B> {
 
     /// Call this on a wake signal. Removes the rules of the faults that another process is waiting to replace.
     pub(crate) fn poll(&mut self) {
-        self.faults.values_mut().for_each(FaultHandle::poll);
+        for fault in self.faults.values_mut() {
+            fault.poll();
+        }
     }
 
     /// Records the early ends so far. Does not query remote nodes, which a fault may have cut off.

@@ -44,7 +44,7 @@ impl RemoteFault {
         let is_held = parts.iter().any(RemotePart::is_held);
         let commit_ns = i128::from(nanos(timer::now()? + delay));
         let lease_ends = Timestamp::from_second((Timestamp::now() + delay + lease).as_second() + 1)?;
-        let planned_end = (!is_held).then(|| Instant::now() + delay + lease);
+        let planned_end = if is_held { None } else { Some(Instant::now() + delay + lease) };
         let scheduled: Vec<_> = parts.iter().map(|part| part.schedule_commit(commit_ns)).collect();
 
         let replies_due = Instant::now() + delay + 3 * slowest;
@@ -65,11 +65,20 @@ impl RemoteFault {
                 }
             }
         }
-        let failure = failure.or_else(|| is_interrupted().then(|| anyhow!("interrupted")));
-        match failure.or_else(|| fault.parts.iter_mut().try_for_each(RemotePart::start_renewing).err()) {
+        if failure.is_none() && is_interrupted() {
+            failure = Some(anyhow!("interrupted"));
+        }
+        match failure.or_else(|| fault.start_renewing().err()) {
             Some(cause) => Err(Box::new(fault).roll_back(cause)),
             None => Ok(fault),
         }
+    }
+
+    fn start_renewing(&mut self) -> Result<()> {
+        for part in &mut self.parts {
+            part.start_renewing()?;
+        }
+        Ok(())
     }
 
     /// One result for each part that has rules.

@@ -75,8 +75,12 @@ fn fault_parts(
 
 /// Returns what each host leaves to the others: nothing if they may resolve a peer differently.
 fn divide(request: &FaultRequest, hosts: &[Host]) -> Vec<LeftToOtherTargets> {
-    let peers = || request.peers.iter().map(PeerSpec::known_addresses).collect::<Option<Vec<_>>>();
-    let Some(peers) = request.is_divided_between_targets().then(peers).flatten() else {
+    let peers: Option<Vec<_>> = if request.is_divided_between_targets() {
+        request.peers.iter().map(PeerSpec::known_addresses).collect()
+    } else {
+        None
+    };
+    let Some(peers) = peers else {
         return vec![LeftToOtherTargets::default(); hosts.len()];
     };
     let addresses = |host: &Host| host.hello.facts.devices.concat().into_iter().filter(is_routable).collect();

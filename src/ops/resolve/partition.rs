@@ -185,7 +185,7 @@ fn choose_sides(
 
 fn non_voters(cluster: &Cluster) -> Result<Vec<String>> {
     let must_query = cluster.members().any(|member| member.voter.is_none() && member.can_answer(Question::Voter));
-    let snapshot = must_query.then(|| check_health(Evidence::Passive, cluster, &[], HEALTH_TIMEOUT)).transpose()?;
+    let snapshot = if must_query { Some(check_health(Evidence::Passive, cluster, &[], HEALTH_TIMEOUT)?) } else { None };
     let is_voter = |name: &str| snapshot.as_ref().is_none_or(|snapshot| snapshot.is_voter(name));
     let non_voters = cluster.members().filter(|member| !member.voter.unwrap_or_else(|| is_voter(&member.name)));
     Ok(non_voters.map(|member| member.name.clone()).collect())

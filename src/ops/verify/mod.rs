@@ -89,7 +89,10 @@ impl FaultVerdict {
         let is_slow = self.status.fault.kind == verb::SLOW;
         let agrees = |Look { report, .. }: &Look| (is_slow || report.verdict.is_some()) && !report.is_mismatch();
         let is_judged = self.not_judged.is_empty() && !self.looks.is_empty();
-        if self.differs.is_empty() && self.looks.iter().all(agrees) { is_judged.then_some(true) } else { Some(false) }
+        if !self.differs.is_empty() || !self.looks.iter().all(agrees) {
+            return Some(false);
+        }
+        is_judged.then_some(true)
     }
 }
 
@@ -254,7 +257,9 @@ fn verify_fault(
     for from in if from.is_empty() { std::slice::from_ref(&surveyed.place) } else { from } {
         let targets = verifiable_targets(from, &surveyed.place, fault, &targets, &mut report)?;
         let (ports, targets): (Vec<_>, Vec<_>) = targets.into_iter().partition(|at| published::is_blocked(fault, *at));
-        to_published.extend((!ports.is_empty()).then_some((from, ports)));
+        if !ports.is_empty() {
+            to_published.push((from, ports));
+        }
         if !targets.is_empty() {
             report
                 .looks

@@ -30,8 +30,13 @@ impl AddedDelay {
     /// Selects the probes that the peer's kernel answers, so that they take one round trip.
     pub(super) fn request(&self, fault: &Fault, request: &ProbeRequest) -> Result<ProbeRequest, &'static str> {
         let can_ping = fault.proto.is_every() && fault.peers.iter().all(|peer| peer.ports.is_none());
-        let probes = [(fault.proto != Proto::Udp).then_some(Probe::Connect), can_ping.then_some(Probe::Ping)];
-        let only: Vec<_> = probes.into_iter().flatten().collect();
+        let mut only = Vec::new();
+        if fault.proto != Proto::Udp {
+            only.push(Probe::Connect);
+        }
+        if can_ping {
+            only.push(Probe::Ping);
+        }
         if only.is_empty() {
             return Err("a probe cannot time a round trip over UDP; check the packet counters");
         }

@@ -143,7 +143,9 @@ impl Page {
         #[expect(clippy::cast_precision_loss, reason = "a dozen")]
         let height = lanes as f64 * LANE;
         self.y += height.max(LANE);
-        row.strips.iter().for_each(|strip| self.strip(strip));
+        for strip in &row.strips {
+            self.strip(strip);
+        }
         self.y += 4.0;
         self.text(12.0, top + 16.0, &row.name, INK, &[("font-weight", "bold"), ("font-size", "12")]);
         self.add(line([0.0, self.y], [WIDTH, self.y], "#bbbbbb"));

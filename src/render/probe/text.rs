@@ -74,8 +74,12 @@ fn detail(seen: &Observation) -> String {
     parts.extend(seen.steps.iter().filter_map(|step| packet_level(&step.what)));
     if let Some(tcp) = &seen.tcp {
         parts.push(tcp.state.to_owned());
-        parts.extend((tcp.unacked > 0).then(|| format!("{} unacknowledged", tcp.unacked)));
-        parts.extend((tcp.retransmits > 0).then(|| format!("retransmits: {}", tcp.retransmits)));
+        if tcp.unacked > 0 {
+            parts.push(format!("{} unacknowledged", tcp.unacked));
+        }
+        if tcp.retransmits > 0 {
+            parts.push(format!("retransmits: {}", tcp.retransmits));
+        }
     }
     parts.extend(errors(&seen.errors));
     if let Outcome::Untried { why } = &seen.outcome {

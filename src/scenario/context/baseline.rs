@@ -103,7 +103,8 @@ impl Baseline {
 fn negative_test(action: &Action) -> Option<&ClusterTest> {
     let (Action::Wait(condition) | Action::Expect(condition)) = action else { return None };
     let Test::Cluster(test) = &condition.test else { return None };
-    test.claims.iter().any(|(claim, _)| claim.holds_when_down()).then_some(test)
+    let is_negative = test.claims.iter().any(|(claim, _)| claim.holds_when_down());
+    is_negative.then_some(test)
 }
 
 fn isolated_members(snapshot: &Snapshot) -> BTreeSet<String> {

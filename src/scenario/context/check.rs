@@ -184,7 +184,11 @@ impl Checker<'_> {
         match action {
             Action::Inject(inject) => return self.inject(&self.context.injection(inject)?, lasts, is_exact),
             Action::Heal(names) if names.is_all() => {}
-            Action::Heal(names) => names.0.iter().try_for_each(|name| self.fault(name))?,
+            Action::Heal(names) => {
+                for name in &names.0 {
+                    self.fault(name)?;
+                }
+            }
             Action::Do(verb, nodes) => self.act_on_nodes(nodes, *verb)?,
             Action::Restart(how) => {
                 self.act_on_nodes(&how.nodes, Verb::Start)?;
@@ -230,8 +234,10 @@ impl Checker<'_> {
         if names.iter().any(|name| name.contains(['@', '='])) {
             return Ok(());
         }
-        let mut unknown = names.iter().filter(|name| !name.contains(['.', ':']) && !cluster.has_name(name));
-        unknown.try_for_each(|name| cluster.node(name).map(drop))
+        for name in names.iter().filter(|name| !name.contains(['.', ':']) && !cluster.has_name(name)) {
+            cluster.node(name)?;
+        }
+        Ok(())
     }
 
     /// `names` are those of the compiled fault, if it could be compiled.

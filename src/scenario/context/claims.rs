@@ -203,7 +203,10 @@ fn missing_leader(cluster: &Cluster, snapshot: &Snapshot) -> Option<String> {
     let must_name = |member: &Node| {
         member.can_answer(Question::Leader) && !matches!(member.check, Some(Check::Etcd | Check::Zookeeper))
     };
-    (snapshot.leader().is_none() && cluster.members().any(must_name)).then(|| snapshot.why_no_leader())
+    if snapshot.leader().is_some() || !cluster.members().any(must_name) {
+        return None;
+    }
+    Some(snapshot.why_no_leader())
 }
 
 /// Returns why the claim does not hold for this member, if it does not.
@@ -236,7 +239,8 @@ fn judge_leader(must_be_among: bool, names: &[String], cluster: &Cluster, snapsh
     if cluster.node(leader).is_err() && (is_address || !names.iter().all(has_id)) {
         return Some(format!("leader {leader} is not a known node"));
     }
-    (names.iter().any(|name| name == leader) != must_be_among).then(|| format!("the leader is {leader}"))
+    let is_among = names.iter().any(|name| name == leader);
+    if is_among == must_be_among { None } else { Some(format!("the leader is {leader}")) }
 }
 
 /// Tracks how long the cluster has been healthy with the same leader and term.

@@ -148,11 +148,9 @@ impl ScenarioContext {
         }
         let from = &scenario.telemetry.from;
         let line = || Lines::new(&text).number(from.span().start);
-        from.get_ref()
-            .0
-            .iter()
-            .try_for_each(|name| cluster.target(name).map(drop))
-            .map_err(|error| file_error(format!("{}: telemetry.from: {error:#}", line())))?;
+        for name in &from.get_ref().0 {
+            cluster.target(name).map_err(|error| file_error(format!("{}: telemetry.from: {error:#}", line())))?;
+        }
         let name = file.file_stem().unwrap_or(file.as_os_str()).to_string_lossy().into_owned();
         let cluster = Arc::new(cluster);
         let mut context = Self {

@@ -228,7 +228,7 @@ impl Planner {
                 let is_alias = self.is_alias(&pick.of.0[drawn], &pick.of.0);
                 pick.of.0 = vec![pick.of.0.swap_remove(drawn)];
                 // Each pick has its own seed. Drawing one would change the later choices of existing scenarios.
-                pick.seed = is_alias.then(|| self.seed.wrapping_add(self.steps.len() as u64));
+                pick.seed = if is_alias { Some(self.seed.wrapping_add(self.steps.len() as u64)) } else { None };
                 if is_alias { live } else { pick.of.0[0].clone() }
             }
         };
@@ -256,7 +256,7 @@ impl Planner {
     }
 
     fn draw(&mut self, of: usize) -> Option<usize> {
-        (of > 0).then(|| self.rng.usize(..of))
+        if of == 0 { None } else { Some(self.rng.usize(..of)) }
     }
 
     /// Chooses a random duration from the range, in whole milliseconds.

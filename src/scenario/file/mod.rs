@@ -625,13 +625,22 @@ impl TryFrom<RawCondition> for Condition {
         let steady = raw.steady.map(|time| time.0);
         // With `at-most`, the default minimum is 0 instead of 1.
         let at_least = raw.at_least.unwrap_or(u64::from(raw.at_most.is_none()));
-        let tests = [
-            asks_cluster.then_some(Test::Cluster(ClusterTest { claims, steady, from: raw.from })),
-            raw.probe.as_deref().map(Probe::new).map(Test::Probe),
-            raw.command.map(run).map(Test::Command),
-            raw.hits.map(|fault| Test::Hits { fault, at_least, at_most: raw.at_most }),
-        ];
-        let mut tests = tests.into_iter().flatten();
+
+        let mut tests = Vec::new();
+        if asks_cluster {
+            tests.push(Test::Cluster(ClusterTest { claims, steady, from: raw.from }));
+        }
+        if let Some(probe) = &raw.probe {
+            tests.push(Test::Probe(Probe::new(probe)));
+        }
+        if let Some(command) = raw.command {
+            tests.push(Test::Command(run(command)));
+        }
+        if let Some(fault) = raw.hits {
+            tests.push(Test::Hits { fault, at_least, at_most: raw.at_most });
+        }
+
+        let mut tests = tests.into_iter();
         match (tests.next(), tests.next()) {
             (Some(test), None) => Ok(Self { test, within: raw.within.map(|time| time.0), stays }),
             (None, _) => Err("the condition is empty; set quorum, no-quorum, able, not-able, live, not-live, leader, \

@@ -46,7 +46,7 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
     let mut captures = if pcap { capture::start(context, record, guard)? } else { Vec::new() };
     let telemetry = &context.scenario.telemetry;
     let is_watched = telemetry.on && context.cluster.members().next().is_some();
-    let watch = is_watched.then(|| Watch::begin(context, telemetry, record, cancel)).transpose()?;
+    let watch = if is_watched { Some(Watch::begin(context, telemetry, record, cancel)?) } else { None };
     let logs = Logs::mark(context);
     let finished = CancelToken::new();
 
@@ -115,6 +115,8 @@ fn restore(context: &ScenarioContext, record: &Record, guard: &Guard, cancel: &C
     }
     let remaining: Vec<_> =
         context.repairs()?.into_iter().map(|(node, verb)| format!("{} {node}", verb.name())).collect();
-    failures.extend((!remaining.is_empty()).then(|| format!("remaining lab actions: {}", remaining.join(", "))));
+    if !remaining.is_empty() {
+        failures.push(format!("remaining lab actions: {}", remaining.join(", ")));
+    }
     if failures.is_empty() { Ok(()) } else { Err(anyhow!("cleanup failed: {}", failures.join("; "))) }
 }

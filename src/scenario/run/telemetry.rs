@@ -61,7 +61,7 @@ impl<'a> Watch<'a> {
 
     fn record_changes(&mut self, snapshot: &Snapshot, previous_poll: Instant) {
         let asked_ms = self.record.ms(self.last_poll);
-        let unchanged_ms = self.leader.is_some().then(|| self.record.ms(previous_poll));
+        let unchanged_ms = if self.leader.is_some() { Some(self.record.ms(previous_poll)) } else { None };
         let observed = |is_active: bool| Observed {
             asked_ms,
             unchanged_ms,

@@ -117,7 +117,8 @@ impl StepCommand {
         if let (None, Some(expected)) = (self.job.exit, run.exit) {
             return Err(self.with_output(format!("{}, expected exit code {expected}", self.still_running())));
         }
-        let seen = self.judge_exit((!run.any_exit).then(|| run.exit.unwrap_or(0)))?;
+        let expected = if run.any_exit { None } else { Some(run.exit.unwrap_or(0)) };
+        let seen = self.judge_exit(expected)?;
         self.judge_output(run)?;
         Ok(seen)
     }
@@ -167,7 +168,9 @@ impl Runner<'_> {
         for error in remote {
             self.record.note(format!("{error:#}"));
         }
-        actions.iter().try_for_each(|action| self.guard.done(action))?;
+        for action in &actions {
+            self.guard.done(action)?;
+        }
         local.map_or(Ok(()), Err)
     }
 

@@ -72,7 +72,9 @@ impl Runner<'_> {
         let actions = nodes.iter().map(|node| self.context.action(node, verb)).collect::<Result<Vec<_>>>()?;
         // An action that fails may still have had its effect.
         if let Some(undo) = verb.undone_by() {
-            nodes.iter().try_for_each(|node| self.guard.add(self.context.action(node, undo)?))?;
+            for node in nodes {
+                self.guard.add(self.context.action(node, undo)?)?;
+            }
         }
         apply_to_nodes(verb, nodes, &actions, self.guard, self.record, self.cancel)
     }

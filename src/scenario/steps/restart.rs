@@ -41,7 +41,10 @@ impl Runner<'_> {
     fn restart_in_order(&self, spec: &Restart, nodes: &[String]) -> Result<(), Failure> {
         if spec.order == Order::AllAtOnce {
             self.restart_nodes(spec, nodes)?;
-            return nodes.iter().try_for_each(|node| self.wait_ready(spec, node, nodes, &[]));
+            for node in nodes {
+                self.wait_ready(spec, node, nodes, &[])?;
+            }
+            return Ok(());
         }
         for (index, node) in nodes.iter().enumerate() {
             self.restart_nodes(spec, std::slice::from_ref(node))?;

@@ -197,7 +197,7 @@ fn fault_on(victim: &Node, kind: Kind) -> Result<FaultStep, String> {
     Ok(FaultStep {
         request: FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind, peers) },
         flap: None,
-        then: (kind == Kind::Hush).then(|| Then::Kill(name.clone())),
+        then: if kind == Kind::Hush { Some(Then::Kill(name.clone())) } else { None },
         selectors: vec![TargetSelector::Node(name.clone())],
         seed: 0,
         require_hits: None,

@@ -49,9 +49,12 @@ impl Victims {
             cluster.require_members()?;
             let is_left_out = |node: &&Node| node.is_optional() && !supporting.contains(&node.name);
             let others: Vec<_> = cluster.nodes().iter().filter(is_left_out).map(|node| &*node.name).collect();
-            notes.extend((!others.is_empty()).then(|| {
-                format!("left out of the storm: {} (no health check); add one with --check", others.join(", "))
-            }));
+            if !others.is_empty() {
+                notes.push(format!(
+                    "left out of the storm: {} (no health check); add one with --check",
+                    others.join(", ")
+                ));
+            }
         }
 
         if settings.strict && storm.command.is_none() {
@@ -92,7 +95,7 @@ impl Victims {
             (StormKind::Kill, kills),
             (StormKind::Pause, chosen.iter().all(in_project)),
         ];
-        let default_kinds = kinds.into_iter().filter_map(|(kind, is_possible)| is_possible.then_some(kind)).collect();
+        let default_kinds = kinds.into_iter().filter(|(_, is_possible)| *is_possible).map(|(kind, _)| kind).collect();
         Ok(Self { nodes: chosen, supporting, default_kinds, notes, required_route })
     }
 }
@@ -137,9 +140,18 @@ fn services(
             Some(target) => ports_served_at(&Snapshot::of(&target.ns), &one.facts.detected())?.first().copied(),
             None => None,
         };
-        let reason = (one.require_running().err().map(|error| format!("{error:#}")))
-            .or_else(|| one.lacks_own_network(&all).filter(|_| needs_network && !is_allowed))
-            .or_else(|| (needs_port && port.is_none()).then(|| format!("node {} has no known port", one.node.name)));
+        let reason = if let Err(error) = one.require_running() {
+            Some(format!("{error:#}"))
+        } else if let Some(reason) = one.lacks_own_network(&all)
+            && needs_network
+            && !is_allowed
+        {
+            Some(reason)
+        } else if needs_port && port.is_none() {
+            Some(format!("node {} has no known port", one.node.name))
+        } else {
+            None
+        };
         match reason {
             Some(reason) => notes.push(format!("left out of the storm: {reason}")),
             None => chosen.push(Node { client_port: port, ..one.node.clone() }),

@@ -37,8 +37,9 @@ pub(super) fn common(selection: &Selection, args: &DrillArgs) -> Result<Options>
         selection.fault_selectors(&request.peers)?
     };
     let (limits, down) = limits_and_down(args);
+    let command = if args.command.is_empty() { None } else { Some(shell_command(&args.command)?) };
     Ok(Options {
-        command: (!args.command.is_empty()).then(|| shell_command(&args.command)).transpose()?,
+        command,
         service: service(args),
         setup: args.setup.clone(),
         jobs: args.jobs(),

@@ -9,7 +9,11 @@ use crate::shell;
 
 /// This process's command line with the seed. It saves no record, because `--out` needs an empty directory.
 pub(super) fn command(seed: u64, is_strict: bool) -> String {
-    let mut words: Vec<OsString> = is_started_for_other_user().then(|| "sudo".into()).into_iter().collect();
+    let mut words: Vec<OsString> = Vec::new();
+    if is_started_for_other_user() {
+        words.push("sudo".into());
+    }
+
     let mut given = std::env::args_os().peekable();
     while let Some(word) = given.next_if(|word| word != "--") {
         match word.to_string_lossy().split_once('=') {

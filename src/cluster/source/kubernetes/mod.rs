@@ -53,14 +53,18 @@ impl KubeSource {
             found.add_workload(workload).with_context(|| format!("--kube {workload}"))?;
         }
         let selected = found.entries.len();
-        self.clients.iter().try_for_each(|name| found.add_client(name))?;
+        for name in &self.clients {
+            found.add_client(name)?;
+        }
         if found.entries.is_empty() {
             bail!(Usage("a Service is only an address; also select pods, e.g. --kube sts/NAME or --pod NAME".into()));
         }
         // A short name means what it means to the client.
         let of_client = self.clients.iter().find_map(|client| Some(client.split_once('/')?.0));
         let namespace = of_client.unwrap_or(&found.kubectl.namespace).to_owned();
-        self.peers.iter().try_for_each(|name| found.add_peer(&namespace, name, !self.clients.is_empty()))?;
+        for name in &self.peers {
+            found.add_peer(&namespace, name, !self.clients.is_empty())?;
+        }
         found.into_nodes(selected, &self.tls_files, warnings)
     }
 }

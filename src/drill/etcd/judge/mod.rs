@@ -316,7 +316,10 @@ impl<'a> Case<'a> {
         let streak = trace.streak(fault.active, fault.ended(), self.limit(), assume)?;
         let last_wait = rules::waits_for_victim(self, pace.stall()).pop().unwrap_or_default();
         let end = first_data.max(streak.first).max(last_wait.end);
-        (self.must_move() && end < fault.ended()).then(|| self.evidence.since_injection(end))
+        if !self.must_move() || end >= fault.ended() {
+            return None;
+        }
+        Some(self.evidence.since_injection(end))
     }
 
     /// From the heal until the service worked for good, and after a total outage until it had data from etcd.

@@ -74,7 +74,10 @@ fn late_error(case @ Case { evidence, .. }: Case) -> Option<Breach> {
     let (at, message) = evidence.trace.first_error(evidence.errors_during_fault().pop()?)?;
     let after = evidence.since_injection(at);
     let keeps_returning = evidence.do_errors_keep_returning();
-    (after > case.limit()).then(|| Breach::LateError { after, message: message.to_owned(), keeps_returning })
+    if after <= case.limit() {
+        return None;
+    }
+    Some(Breach::LateError { after, message: message.to_owned(), keeps_returning })
 }
 
 /// A request that waits for the victim and then succeeds on another member has no error, and may meet the limit. One
@@ -83,11 +86,10 @@ fn long_waits(case: Case) -> Option<Breach> {
     let threshold = long_wait(case);
     let waits = waits_for_victim(case, threshold);
     let last_end = case.evidence.since_injection(waits.last()?.end);
-    (waits.len() > 1 && last_end > case.limit()).then_some(Breach::LongWaits {
-        count: waits.len(),
-        threshold,
-        last_end,
-    })
+    if waits.len() <= 1 || last_end <= case.limit() {
+        return None;
+    }
+    Some(Breach::LongWaits { count: waits.len(), threshold, last_end })
 }
 
 /// Uses the warm-up's median request, because one that was slow while the leadership moved must not excuse later waits.

@@ -36,7 +36,12 @@ impl<'b> Turn<'_, 'b> {
     }
 
     fn revoke(&mut self, leases: &[GrantedLease]) -> Result<(), Stop> {
-        self.with_history(|history| leases.iter().try_for_each(|lease| history.revoke(&lease.id)))
+        self.with_history(|history| {
+            for lease in leases {
+                history.revoke(&lease.id)?;
+            }
+            Ok(())
+        })
     }
 
     pub(super) fn revoke_all_leases(&mut self) -> Result<(), Stop> {
@@ -68,13 +73,14 @@ impl<'b> Turn<'_, 'b> {
                 grace.earliest_end = grace.earliest_end.max(at + lease.ttl);
             }
         }
-        Ok(Executed { at, grace, note: (!kept.is_empty()).then_some(Note::LongLeases(kept)) })
+        let note = (!kept.is_empty()).then_some(Note::LongLeases(kept));
+        Ok(Executed { at, grace, note })
     }
 
     pub(super) fn compact(&mut self) -> Result<Option<Note>, Stop> {
         self.execution.phase("compacting etcd's history");
         self.with_history(History::compact)?;
-        Ok(self.state.etcd.has_v2_client().then_some(Note::HiddenV2Keys))
+        if self.state.etcd.has_v2_client() { Ok(Some(Note::HiddenV2Keys)) } else { Ok(None) }
     }
 
     /// Saves a snapshot, then waits for a request whose write the restore will lose.

@@ -48,7 +48,8 @@ impl Turn<'_, '_> {
         };
 
         let is_on_users_members = self.plan.effect().is_real() && !self.state.etcd.is_private();
-        match self.execution.prepare_rules(subject, (self.plan.effect() == Effect::Flapping).then_some(FLAP)) {
+        let flap = (self.plan.effect() == Effect::Flapping).then_some(FLAP);
+        match self.execution.prepare_rules(subject, flap) {
             // For example, the login to a member may fail, or the fault would cut it.
             Err(error) if is_on_users_members && !self.execution.context.cancel.is_cancelled() => {
                 Err(Outcome::Unavailable(format!("{error:#}")).into())

@@ -133,7 +133,7 @@ impl Turn<'_, '_> {
             is_sound = run.failure.is_none();
             is_sound || client.now() > start + timeout
         })?;
-        Ok(is_sound.then_some(since))
+        if is_sound { Ok(Some(since)) } else { Ok(None) }
     }
 
     /// Returns whether the service has all its watches and keys again.
@@ -192,7 +192,7 @@ impl Turn<'_, '_> {
             Victims::All => etcd.names(),
             _ if roles.members_in_use.is_empty() => {
                 let contacts = self.log().sockets.other_contacts(Duration::ZERO);
-                let contacts = (!contacts.is_empty()).then(|| describe_contacts(&contacts));
+                let contacts = if contacts.is_empty() { None } else { Some(describe_contacts(&contacts)) };
                 return Err(Outcome::EtcdUnused { window: self.execution.options.down, contacts }.into());
             }
             Victims::Leader => vec![self.state.health.leader().ok_or(Stop::Retry)?],

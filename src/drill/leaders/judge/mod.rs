@@ -61,7 +61,10 @@ impl PairRecording {
     /// From the start of the failure until another copy led, unless that follows the kill.
     fn takeover(&self) -> Option<Duration> {
         let first = self.others(self.leader).flat_map(|copy| self.times_as_leader(copy)).min()?;
-        (first < self.kill.start).then(|| first.saturating_sub(self.fault.start))
+        if first >= self.kill.start {
+            return None;
+        }
+        Some(first.saturating_sub(self.fault.start))
     }
 
     fn takeover_after_kill(&self) -> Option<Duration> {

@@ -8,7 +8,6 @@ use anyhow::{Context, Error, Result, bail, ensure};
 
 use super::PairRound;
 use super::coordinator::RunningCoordinator;
-use super::copy::ServiceCopy;
 use super::waits::PairState;
 use crate::drill::lab::{History, LeaseId};
 use crate::drill::leaders::judge::{CopyRecording, MIN_TERM, NotReady};
@@ -40,7 +39,9 @@ impl PairRound<'_> {
         self.await_first_pair()?;
         let ttl = self.find_ttl(&setup_leases)?;
         // A later sample then shows which connections last.
-        self.copies.iter_mut().try_for_each(ServiceCopy::sample)?;
+        for copy in &mut *self.copies {
+            copy.sample()?;
+        }
         self.context.job.begin_measuring(self.context.setup);
         self.watch_for(BASELINE)?;
         self.await_steady_term()?;

@@ -27,7 +27,12 @@ impl Evidence<'_> {
 
     pub(super) fn late_notice(&self, measured: &Measured, stall: Option<String>) -> Option<String> {
         let limit = self.limits.notice;
-        let late = |what, time: Duration| (time > limit).then(|| format!("{what} {:.2} s", time.as_secs_f64()));
+        let late = |what, time: Duration| {
+            if time <= limit {
+                return None;
+            }
+            Some(format!("{what} {:.2} s", time.as_secs_f64()))
+        };
         let reported = match (measured.first_error, measured.closed) {
             (_, Some(closed)) if closed <= limit => None,
             (Some((after, _)), _) if after > limit || measured.has_error_during_fault => {
@@ -40,7 +45,10 @@ impl Evidence<'_> {
             (_, None) => Some("neither reported an error nor failed over".into()),
         };
         let parts: Vec<_> = reported.into_iter().chain(stall).collect();
-        (!parts.is_empty()).then(|| format!("{} (--notice-within {limit:?})", parts.join(", and ")))
+        if parts.is_empty() {
+            return None;
+        }
+        Some(format!("{} (--notice-within {limit:?})", parts.join(", and ")))
     }
 
     pub(super) fn late_recovery(&self, measured: &Measured, stall: Option<String>) -> Option<String> {

@@ -119,7 +119,9 @@ impl FaultPlan {
     }
 
     pub(super) fn rename(&mut self, name: Name) {
-        self.rules.tables.iter_mut().for_each(|table| table.name = name.table());
+        for table in &mut self.rules.tables {
+            table.name = name.table();
+        }
         self.fault.name = name;
     }
 }

@@ -114,7 +114,8 @@ impl Keepalive {
         let now = Instant::now();
         lease.inspect()?;
         commit()?;
-        lease.update(active.then_some(now));
+        let active_since = active.then_some(now);
+        lease.update(active_since);
         Ok(())
     }
 

@@ -148,7 +148,10 @@ impl LocalFault {
     pub(crate) fn renew(&self, lease: Duration) -> Result<()> {
         let name = self.name().context("the fault has been healed")?;
         if self.needs_holder() {
-            return self.active_parts().try_for_each(|part| renew_owned(&part.plan, &part.nft, lease));
+            for part in self.active_parts() {
+                renew_owned(&part.plan, &part.nft, lease)?;
+            }
+            return Ok(());
         }
         let found = Survey::of(self.targets()?.into_iter().map(Ok), false).check()?;
         if renew(&found, name, lease)?.len() < self.active_parts().count() {
@@ -226,7 +229,9 @@ impl LocalFault {
 
     /// Reads the rules back, and heals all namespaces at the same time.
     pub(in crate::inject) fn heal(&self) -> Removal {
-        self.lines().for_each(RunningLine::release);
+        for line in self.lines() {
+            line.release();
+        }
         let mut removal = Removal { evidence: self.traffic_evidence(&SharedReadings::default()), errors: Vec::new() };
         let recordings: Vec<_> = self.active_parts().map(|part| part.read_recording(&part.nft)).collect();
 
@@ -248,7 +253,9 @@ impl LocalFault {
     /// Does what must follow the commit of the rules. Rolls the fault back if that fails.
     pub(super) fn complete(self) -> Result<Self> {
         self.or_roll_back(|fault| {
-            fault.active_parts().try_for_each(LocalPart::record_open_sockets)?;
+            for part in fault.active_parts() {
+                part.record_open_sockets()?;
+            }
             fault.commit_companions()?;
             fault.start_keepalives()
         })
@@ -262,7 +269,9 @@ impl LocalFault {
     }
 
     fn commit_companions(&mut self) -> Result<()> {
-        self.parts.iter_mut().try_for_each(LocalPart::commit_companions)?;
+        for part in &mut self.parts {
+            part.commit_companions()?;
+        }
         if self.active_parts().any(|part| part.with_companions().count() > 1) {
             self.spread += self.last_commit.map_or(Duration::ZERO, |last| last.elapsed());
             self.last_commit = Some(Instant::now());
@@ -273,12 +282,17 @@ impl LocalFault {
     /// Starts renewing the parts that are held by a lease.
     fn start_keepalives(&mut self) -> Result<()> {
         let first_commit = self.last_commit.and_then(|last| last.checked_sub(self.spread));
-        self.parts.iter_mut().try_for_each(|part| part.start_keepalive(first_commit))
+        for part in &mut self.parts {
+            part.start_keepalive(first_commit)?;
+        }
+        Ok(())
     }
 
     /// Removes the fault and restores those that it replaced. Returns `cause` with the result added.
     pub(crate) fn roll_back(&self, cause: Error) -> Error {
-        self.lines().for_each(RunningLine::release);
+        for line in self.lines() {
+            line.release();
+        }
 
         let mut failures = Vec::new();
         for part in self.parts.iter().flat_map(|part| &part.companions) {
@@ -313,7 +327,11 @@ fn remove_parts(parts: &[&LocalPart], removal: &mut Removal) {
         match failed {
             Some(error) => removal.errors.push(error.context(in_place(&part.plan.place.label))),
             // A failed heal may have left the socket unusable.
-            None => part.plan.programs().for_each(|program| program.share_socket(&part.nft)),
+            None => {
+                for program in part.plan.programs() {
+                    program.share_socket(&part.nft);
+                }
+            }
         }
     }
 }
@@ -441,7 +459,10 @@ impl LocalPart {
             let active_since = if self.plan.rules.has_gates() { first_commit } else { None };
             self.keepalive = Some(Keepalive::start(&self.plan, active_since)?);
         }
-        self.companions.iter_mut().try_for_each(|companion| companion.start_keepalive(first_commit))
+        for companion in &mut self.companions {
+            companion.start_keepalive(first_commit)?;
+        }
+        Ok(())
     }
 
     fn check_lease(&self) -> Result<()> {
@@ -473,7 +494,10 @@ impl LocalPart {
             return Ok(Some(defect));
         }
         let Some(keepalive) = &self.keepalive else { return Ok(None) };
-        Ok(keepalive.was_cut_short()?.then(EarlyEnd::cut_short))
+        if keepalive.was_cut_short()? {
+            return Ok(Some(EarlyEnd::cut_short()));
+        }
+        Ok(None)
     }
 
     fn lapse(&self) -> Option<EarlyEnd> {
@@ -556,12 +580,13 @@ fn replacement_note(old: &ActiveFault, new: &Fault) -> Option<String> {
     let name = &old.name;
     if old.is_share() {
         // A held partition ends with its holder, which may also have been told to release it.
-        return (!new.is_share() && old.owner.is_none()).then(|| {
-            format!(
-                "partition {name} was replaced only in the targeted namespaces; run `playdead heal {name}` to \
-                 remove the rest"
-            )
-        });
+        if new.is_share() || old.owner.is_some() {
+            return None;
+        }
+        return Some(format!(
+            "partition {name} was replaced only in the targeted namespaces; run `playdead heal {name}` to \
+             remove the rest"
+        ));
     }
     if !old.is_active() {
         return None;
@@ -580,7 +605,10 @@ fn replacement_note(old: &ActiveFault, new: &Fault) -> Option<String> {
     let new_with = PeerIndex::of_nets(new.with.iter().copied());
     let is_within = old.with.iter().all(|net| new_with.covers(&ResolvedPeer::of_net(*net)));
     let is_narrower = !new.with.is_empty() && (old.with.is_empty() || !is_within);
-    is_narrower.then(|| ended(&old.peers, " outside the new --with addresses"))
+    if !is_narrower {
+        return None;
+    }
+    Some(ended(&old.peers, " outside the new --with addresses"))
 }
 
 /// Adds to `cause` that nothing was changed, or which rollbacks failed.

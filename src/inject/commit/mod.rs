@@ -137,7 +137,9 @@ pub(crate) fn commit_when(
     let mut takeover = Takeover::default();
     let transactions = loop {
         let committer = if needs_new_sockets {
-            planned.iter_mut().try_for_each(|(plan, _)| plan.preload_open_sockets())?;
+            for (plan, _) in &mut planned {
+                plan.preload_open_sockets()?;
+            }
             Committer::immediate(&planned, replace, obsolete)
         } else {
             Committer::unstaged(&planned, replace, obsolete)

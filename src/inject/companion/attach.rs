@@ -219,13 +219,14 @@ fn warning(plan: &FaultPlan, snapshot: &Snapshot, far_ends: &[FarEnd]) -> Result
              `playdead {verb} {peer} --with {own}` on the node"
         ))));
     }
-    Ok((is_pod && !far_ends.iter().any(sees_services)).then(|| {
-        Note::gap(format!(
-            "the node does not use netfilter NAT for Services, so {} may stay reachable {place} through a Service; \
+    if !is_pod || far_ends.iter().any(sees_services) {
+        return Ok(None);
+    }
+    Ok(Some(Note::gap(format!(
+        "the node does not use netfilter NAT for Services, so {} may stay reachable {place} through a Service; \
              inject a fault on its ClusterIP too",
-            list_peer_names(&peers)
-        ))
-    }))
+        list_peer_names(&peers)
+    ))))
 }
 
 /// The peers that are outside the target. A `/0` peer or a published port is what the target connects to,

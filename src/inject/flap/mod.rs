@@ -202,16 +202,19 @@ impl Flapping {
     }
 
     fn set_active(&self, active: bool) -> Result<()> {
-        self.fault.active_parts().flat_map(LocalPart::with_companions).zip(&self.batches).try_for_each(
-            |(part, batches)| {
-                let batch = if active { &batches.activate } else { &batches.deactivate };
-                let commit = || part.nft.commit(batch).with_context(|| in_place(&part.plan.place.label));
-                match &part.keepalive {
-                    Some(keepalive) => keepalive.switch(active, commit).and_then(|()| keepalive.check()),
-                    None => commit(),
+        let parts = self.fault.active_parts().flat_map(LocalPart::with_companions);
+        for (part, batches) in parts.zip(&self.batches) {
+            let batch = if active { &batches.activate } else { &batches.deactivate };
+            let commit = || part.nft.commit(batch).with_context(|| in_place(&part.plan.place.label));
+            match &part.keepalive {
+                Some(keepalive) => {
+                    keepalive.switch(active, commit)?;
+                    keepalive.check()?;
                 }
-            },
-        )
+                None => commit()?,
+            }
+        }
+        Ok(())
     }
 }
 
@@ -223,7 +226,9 @@ fn hold_inactive(FaultPlan { rules, facts, companions, .. }: &mut FaultPlan) {
     for table in &mut rules.tables {
         table.owner = facts.support.has(Feature::Owner);
         table.holder = facts.holder.filter(|_| !table.owner);
-        table.sets.iter_mut().filter(|set| set.name == GATE_SET).for_each(|gate| gate.elements = Vec::new().into());
+        for gate in table.sets.iter_mut().filter(|set| set.name == GATE_SET) {
+            gate.elements = Vec::new().into();
+        }
     }
 }
 

@@ -71,10 +71,14 @@ impl Injected<'_> {
 
     /// The packets of the fault that this commit has replaced in a namespace, if it has.
     pub(crate) fn final_count_of(&self, name: &Name, namespace: impl Fn() -> Option<String>) -> Option<Packets> {
-        self.commits().find_map(|(part, commit)| {
-            let (_, packets) = commit.replaced.iter().find(|(replaced, _)| replaced == name)?;
-            (part.namespace == namespace()).then_some(*packets)
-        })
+        for (part, commit) in self.commits() {
+            if let Some((_, packets)) = commit.replaced.iter().find(|(replaced, _)| replaced == name)
+                && part.namespace == namespace()
+            {
+                return Some(*packets);
+            }
+        }
+        None
     }
 
     /// Describes how simultaneous the commits were.

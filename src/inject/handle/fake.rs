@@ -119,7 +119,7 @@ impl Backend for FakeBackend {
 
     fn watch(&self, _: &SharedReadings) -> Vec<EarlyEnd> {
         self.log("watch");
-        lock(&self.kernel).has_new_namespace.then(|| Cause::Restarted.with("")).into_iter().collect()
+        if lock(&self.kernel).has_new_namespace { vec![Cause::Restarted.with("")] } else { Vec::new() }
     }
 
     fn has_successor(&self) -> bool {

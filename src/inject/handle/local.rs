@@ -108,7 +108,7 @@ impl LocalBackend {
         let lease = lease.as_mut()?;
         let left = self.fault().lease_left().ok().flatten();
         lease.update(Instant::now(), left);
-        lease.was_cut_short.then(EarlyEnd::cut_short)
+        if lease.was_cut_short { Some(EarlyEnd::cut_short()) } else { None }
     }
 
     /// After the end of a lease, the kernel shows neither that it was cut short nor what leaked before. Both checks keep
@@ -231,7 +231,9 @@ impl Backend for LocalBackend {
     }
 
     fn watch(&self, shared: &SharedReadings) -> Vec<EarlyEnd> {
-        self.fault().active_parts().for_each(|part| part.witnesses.watch());
+        for part in self.fault().active_parts() {
+            part.witnesses.watch();
+        }
         self.fault().detect_with_leaks(Stage::Watch, shared)
     }
 

@@ -57,7 +57,7 @@ pub(crate) struct FaultContext {
 
 impl<B: Backend + ?Sized> FaultHandle<B> {
     pub(crate) fn new(backend: Box<B>, context: FaultContext) -> Self {
-        let next_watch = backend.needs_watch().then(|| Instant::now() + WATCH_INTERVAL);
+        let next_watch = if backend.needs_watch() { Some(Instant::now() + WATCH_INTERVAL) } else { None };
         Self { backend, context, state: State::default(), next_watch, gaps: OnceLock::new() }
     }
 
@@ -151,7 +151,7 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
 
     fn watch(&mut self, shared: &SharedReadings) {
         let early_ends: BTreeSet<_> = self.backend.watch(shared).into_iter().collect();
-        self.next_watch = early_ends.is_empty().then(|| Instant::now() + WATCH_INTERVAL);
+        self.next_watch = if early_ends.is_empty() { Some(Instant::now() + WATCH_INTERVAL) } else { None };
         self.state.apply(Event::Recorded(FaultEvidence { early_ends, ..FaultEvidence::default() }));
     }
 

@@ -262,7 +262,8 @@ fn release_held(
             let holder = (fault.name.clone(), fault.owner.unwrap_or_default());
             if !signalled.contains(&holder) {
                 match terminate_holder(&one.place, fault, holder.1) {
-                    Ok(is_found) => signalled.extend(is_found.then_some(holder)),
+                    Ok(true) => signalled.push(holder),
+                    Ok(false) => {}
                     Err(error) => drop(unreachable.insert(holder.0, error)),
                 }
             }

@@ -45,7 +45,9 @@ pub(crate) fn renew(found: &[Surveyed], name: &Name, lease: Duration) -> Result<
         }
     }
     let changed = selected().map(|(surveyed, _)| surveyed).chain(&companions);
-    changed.for_each(|surveyed| drop(sweep(&surveyed.nft)));
+    for surveyed in changed {
+        drop(sweep(&surveyed.nft));
+    }
     Ok(labels)
 }
 

@@ -68,7 +68,7 @@ impl Processes {
             return Some(SocketOwner::Cgroup(group.clone()));
         }
         let users = self.users.as_ref()?;
-        users.exclusive_to.is_some().then(|| SocketOwner::Users(users.ids_in_rules.clone()))
+        if users.exclusive_to.is_some() { Some(SocketOwner::Users(users.ids_in_rules.clone())) } else { None }
     }
 }
 

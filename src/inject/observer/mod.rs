@@ -172,7 +172,9 @@ impl ClientObserver {
 
     /// Undoes every [`follow`](Self::follow).
     pub(crate) fn unfollow(&mut self) {
-        self.namespaces.iter_mut().for_each(|namespace| namespace.is_whole = false);
+        for namespace in &mut self.namespaces {
+            namespace.is_whole = false;
+        }
         self.forwarded.clear();
         self.processes.unfollow();
         self.replace_counters();
@@ -201,12 +203,18 @@ impl ClientObserver {
         let cgroups = self.processes.cgroups();
         self.blind_spot = self.processes.blind_spot();
         for Namespace { ns, is_whole, counters, .. } in &mut self.namespaces {
-            let created =
-                (*is_whole || !cgroups.is_empty()).then(|| Counters::add(ns, (!*is_whole).then_some(&cgroups)));
-            *counters = created.transpose().unwrap_or_else(|error| {
-                self.blind_spot = Some(format!("cannot count packets: {error:#}"));
-                None
-            });
+            if !*is_whole && cgroups.is_empty() {
+                *counters = None;
+                continue;
+            }
+            let created = if *is_whole { Counters::add(ns, None) } else { Counters::add(ns, Some(&cgroups)) };
+            *counters = match created {
+                Ok(created) => Some(created),
+                Err(error) => {
+                    self.blind_spot = Some(format!("cannot count packets: {error:#}"));
+                    None
+                }
+            };
         }
     }
 

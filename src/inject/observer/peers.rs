@@ -40,7 +40,10 @@ impl Peers {
 
 fn only_endpoint(peer: &ResolvedPeer) -> Option<SocketAddr> {
     let ports = peer.ports?;
-    (is_single(&peer.net) && ports.first == ports.last).then(|| SocketAddr::new(peer.net.addr(), ports.first))
+    if !is_single(&peer.net) || ports.first != ports.last {
+        return None;
+    }
+    Some(SocketAddr::new(peer.net.addr(), ports.first))
 }
 
 fn is_closed(endpoint: SocketAddr) -> bool {

@@ -96,12 +96,13 @@ fn unmatched_note(
     // It is enough that one address of a name matches.
     let names: BTreeSet<_> = matched.iter().filter_map(|exception| exception.label.as_ref()).collect();
     unmatched.retain(|exception| exception.label.as_ref().is_none_or(|name| !names.contains(name)));
-    Ok((!unmatched.is_empty()).then(|| {
-        Note::advice(format!(
-            "--except {} has no effect: the fault does not match that traffic",
-            list_peers(&unmatched)
-        ))
-    }))
+    if unmatched.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(Note::advice(format!(
+        "--except {} has no effect: the fault does not match that traffic",
+        list_peers(&unmatched)
+    ))))
 }
 
 /// A local address is one end of all of this host's traffic, so excepting it can leave nothing to affect.
@@ -129,11 +130,12 @@ fn source_port_note(fault: &Fault, own: &[IpAddr]) -> Option<Note> {
 fn neighbour_note(fault: &Fault, facts: &NetnsFacts) -> Option<Note> {
     let spared = PeerIndex::of_nets(facts.spared_neighbours.iter().copied());
     let mut hosts = fault.peers.iter().filter(|peer| peer.is_named() && peer.ports.is_none());
-    (fault.kind == Kind::DeadHost && hosts.any(|host| spared.meets(host))).then(|| {
-        Note::gap(
-            "--except needs the peer to answer ARP and NDP, so its neighbours time out instead of getting EHOSTUNREACH",
-        )
-    })
+    if fault.kind != Kind::DeadHost || !hosts.any(|host| spared.meets(host)) {
+        return None;
+    }
+    Some(Note::gap(
+        "--except needs the peer to answer ARP and NDP, so its neighbours time out instead of getting EHOSTUNREACH",
+    ))
 }
 
 /// The rules at the edges of a router see a masqueraded client only under the router's address.
@@ -141,11 +143,12 @@ fn masquerade_note(fault: &Fault, facts: &NetnsFacts, selected: &[ResolvedPeer])
     let peers = PeerIndex::new(selected.iter().filter(|peer| !peer.is_every_host()));
     let may_be_client = |exception: &ResolvedPeer| exception.ports.is_none() && !peers.meets(exception);
     let applies = facts.translates && fault.except.iter().any(may_be_client) && is_in_transit(fault, facts);
-    applies.then(|| {
-        Note::bystander(
-            "--except cannot spare a client if it is masqueraded here; then list the other clients in --with",
-        )
-    })
+    if !applies {
+        return None;
+    }
+    Some(Note::bystander(
+        "--except cannot spare a client if it is masqueraded here; then list the other clients in --with",
+    ))
 }
 
 /// Whether affected traffic of other hosts passes through the namespace, as on a router or bridge.

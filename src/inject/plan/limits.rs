@@ -16,7 +16,10 @@ const LEADER_IS_KEPT: &str = "the etcd members stay connected and keep their lea
 /// Hiding the etcd leader from a client does not cause an election.
 pub(super) fn leader_is_kept(request: &FaultRequest, facts: &NetnsFacts) -> Option<Note> {
     let names_leader = request.peers.iter().any(|peer| matches!(peer.host, Host::Etcd { which: Members::Leader, .. }));
-    (names_leader && facts.here.is_empty()).then(|| Note::advice(LEADER_IS_KEPT))
+    if !names_leader || !facts.here.is_empty() {
+        return None;
+    }
+    Some(Note::advice(LEADER_IS_KEPT))
 }
 
 /// Notes that local traffic to a local peer is spared, unless the peers are nodes that have the target to themselves.

@@ -120,7 +120,10 @@ pub(in crate::inject) fn without_excepted(
 /// The parts of a peer that are outside `removed`, labelled with the peer's prefix. A /0 peer is never split.
 fn split(peer: &ResolvedPeer, removed: &PeerIndex) -> Vec<ResolvedPeer> {
     let parts = if peer.is_every_host() { vec![peer.net] } else { subtract(peer.net, removed) };
-    let label = peer.label.clone().or_else(|| (parts != [peer.net]).then(|| peer.net.to_string()));
+    let mut label = peer.label.clone();
+    if label.is_none() && parts != [peer.net] {
+        label = Some(peer.net.to_string());
+    }
     parts.into_iter().map(|net| ResolvedPeer { net, ports: peer.ports, label: label.clone() }).collect()
 }
 

@@ -82,7 +82,9 @@ impl Approved {
 /// Runs every safety check that `overrides` does not turn off. A refusal is a usage error.
 pub(in crate::inject) fn preflight(mut plans: FaultPlans, overrides: Overrides) -> Result<Approved> {
     fallback::assume(&mut plans)?;
-    plans.iter().try_for_each(|(plan, _)| check_explicit_target(&plan.place))?;
+    for (plan, _) in &plans {
+        check_explicit_target(&plan.place)?;
+    }
 
     for plan in plans.iter().flat_map(|(plan, _)| plan.with_companions()).filter(|plan| plan.has_rules()) {
         if !overrides.allow_host_network {

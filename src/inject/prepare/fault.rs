@@ -87,7 +87,9 @@ fn act(approved: &mut Approved, scope: Option<&Arc<Program>>, dry_run: bool) -> 
     if let Some(found) = scope {
         let program = if dry_run { Arc::clone(found) } else { Arc::new(Program::prepare(&found.scope.program)?) };
         ensure!(program.scope == found.scope, "{} has restarted; try again", found.scope.program.subject());
-        approved.plans_mut().for_each(|plan| plan.limit_to(&program));
+        for plan in approved.plans_mut() {
+            plan.limit_to(&program);
+        }
     }
 
     let mut unmovable = Vec::new();

@@ -23,9 +23,10 @@ pub(super) fn note(FaultPlan { place, fault, .. }: &FaultPlan, snapshot: &Snapsh
     let own = routable_addresses(snapshot)?;
     let host = routable_addresses(&Snapshot::of(&NetNs::current()?))?;
     let is_named = |address: &IpAddr| fault.peers.iter().any(|peer| !peer.is_published() && peer.net.contains(address));
-    let Some(forwarders) = own.iter().chain(&host).any(is_named).then(|| Forwarders::near(&place.ns)).flatten() else {
+    if !own.iter().chain(&host).any(is_named) {
         return Ok(None);
-    };
+    }
+    let Some(forwarders) = Forwarders::near(&place.ns) else { return Ok(None) };
     let containers = containers::in_targets([place])?.into_values().next().unwrap_or_default();
     let Some(forwarder) = forwarders.select(&containers) else { return Ok(None) };
 
@@ -71,7 +72,10 @@ fn forwarded_clients(snapshot: &Snapshot, forwarder: Forwarder, mut with: Vec<Ip
     with.retain(|client| {
         client.addr().is_loopback() || (forwarder == Forwarder::Rootlessport && !is_neighbour(client))
     });
-    Ok((is_for_all || !with.is_empty()).then_some(with))
+    if !is_for_all && with.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(with))
 }
 
 /// Whether the fault is about this address and port of the container, but not about the forwarder's connections to it.
@@ -101,10 +105,15 @@ fn command(fault: &Fault, peers: &str, clients: &[IpNet]) -> String {
         _ => Vec::new(),
     };
     let is_one_way = fault.direction != Direction::Both && !fault.is_share();
-    options.extend(is_one_way.then(|| ("direction", fault.direction.name().to_owned())));
-    options.extend((!fault.proto.is_every()).then(|| ("proto", fault.proto.name().to_owned())));
-    options
-        .extend((fault.connections != Connections::All).then(|| ("connections", fault.connections.name().to_owned())));
+    if is_one_way {
+        options.push(("direction", fault.direction.name().to_owned()));
+    }
+    if !fault.proto.is_every() {
+        options.push(("proto", fault.proto.name().to_owned()));
+    }
+    if fault.connections != Connections::All {
+        options.push(("connections", fault.connections.name().to_owned()));
+    }
     if let Lifetime::Lease(lease) = fault.lifetime {
         options.push(("for", format!("{}ms", lease.as_millis())));
     }

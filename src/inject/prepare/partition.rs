@@ -114,7 +114,9 @@ pub(crate) fn plan_partition(
     }
 
     let mut approved = preflight(plans, request.overrides)?;
-    approved.plans_mut().try_for_each(|plan| members::separate(plan, options.dry_run))?;
+    for plan in approved.plans_mut() {
+        members::separate(plan, options.dry_run)?;
+    }
     Ok(approved)
 }
 

@@ -55,12 +55,13 @@ pub(crate) fn unblocked_ports_note<'a>(targets: impl IntoIterator<Item = &'a Net
     let containers = containers::in_targets(targets)?;
     let publishers = containers.values().flatten().filter(|container| !container.published_ports().is_empty());
     let names = Vec::from_iter(publishers.map(Details::name).collect::<BTreeSet<_>>()).join(", ");
-    Ok((!names.is_empty()).then(|| {
-        Note::gap(format!(
-            "a partition with remote nodes does not block the published ports of {names}; if NODE connects to one at \
+    if names.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(Note::gap(format!(
+        "a partition with remote nodes does not block the published ports of {names}; if NODE connects to one at \
              HOST:PORT, also run `playdead dead-host HOST:PORT --node NODE`"
-        ))
-    }))
+    ))))
 }
 
 /// Warns if a container's traffic can bypass the fault through docker-proxy, where the rules see the host's address.
@@ -88,12 +89,13 @@ fn published_peer_note(fault: &Fault, proxies: &[Proxy], own: &[IpAddr], gateway
     };
     let to_peers = proxies.iter().filter(|one| is_peer(fault, one.container) && !own.contains(&one.container.ip()));
     let open = short_list(to_peers.filter_map(dialed).collect::<BTreeSet<_>>());
-    (!open.is_empty()).then(|| {
-        Note::gap(format!(
-            "the peer is also published on the host, for example at {open}; add each such address that the client \
+    if open.is_empty() {
+        return None;
+    }
+    Some(Note::gap(format!(
+        "the peer is also published on the host, for example at {open}; add each such address that the client \
              connects to as a peer"
-        ))
-    })
+    )))
 }
 
 /// For a fault in the peer, which has the addresses `own`.
@@ -105,11 +107,12 @@ fn with_note(fault: &Fault, proxies: &[Proxy], own: &[IpAddr], gateways: &[IpAdd
     }
     let bypasses = proxies.iter().filter(|one| is_peer(fault, one.container) || is_in_with(&one.container.ip()));
     let ports = short_list(bypasses.map(|one| one.host.port()).collect::<BTreeSet<_>>());
-    (!ports.is_empty()).then(|| {
-        Note::gap(format!(
-            "--with does not match connections through the published ports {ports}; `playdead partition` cuts them"
-        ))
-    })
+    if ports.is_empty() {
+        return None;
+    }
+    Some(Note::gap(format!(
+        "--with does not match connections through the published ports {ports}; `playdead partition` cuts them"
+    )))
 }
 
 /// `aliases` are addresses that the network stack of a rootless engine translates to one of the host's.

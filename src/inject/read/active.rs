@@ -152,7 +152,10 @@ impl ActiveFault {
             let families = joined(self.families.iter().map(|family| family.name()), ", ");
             return Some(format!("only {left} of {all} tables remain ({families})"));
         }
-        (self.with_rules < all).then(|| format!("only {} of {all} tables still have rules", self.with_rules))
+        if self.with_rules < all {
+            return Some(format!("only {} of {all} tables still have rules", self.with_rules));
+        }
+        None
     }
 
     /// Returns a fault with the same rules and the remaining lifetime. `None` if it is unrecognized.

@@ -219,7 +219,9 @@ pub(crate) fn expired_to_delete(nft: &Nft) -> Result<Vec<ActiveFault>> {
     let now = Timestamp::now();
     let is_due = |fault: &FaultSummary| fault.meta.as_ref().and_then(Meta::lease_end).is_some_and(|end| end <= now);
     let mut faults = search(nft, |fault| !fault.has_owner && is_due(fault))?;
-    faults.iter_mut().try_for_each(|fault| read_gate(nft, fault))?;
+    for fault in &mut faults {
+        read_gate(nft, fault)?;
+    }
     faults.retain(ActiveFault::has_expired);
     Ok(faults)
 }

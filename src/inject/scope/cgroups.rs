@@ -49,7 +49,9 @@ impl ScopeCgroups {
         let container_parent = wanted.iter().find(|cgroup| self.is_container_parent(cgroup)).cloned();
         wanted.retain(|cgroup| Some(cgroup.name()) == self.name.as_deref());
         wanted.extend(self.cgroups.keys().cloned());
-        wanted.iter().try_for_each(|cgroup| self.lock(cgroup).map(drop))?;
+        for cgroup in &wanted {
+            self.lock(cgroup)?;
+        }
 
         if let Some(parent) = container_parent {
             self.cgroups.insert(parent, None);

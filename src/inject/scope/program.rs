@@ -118,7 +118,9 @@ impl Program {
     /// Gives running processes the cgroups of the first one's `pid:` scope, and leaves their open sockets unchanged.
     pub(in crate::inject) fn gather(pids: &[ProcessId]) -> Result<Self> {
         let mut program = Self::find(&ProgramScope::Pid(*pids.first().context("the program has exited")?))?;
-        pids.iter().try_for_each(|pid| program.add(*pid))?;
+        for pid in pids {
+            program.add(*pid)?;
+        }
         Ok(program)
     }
 
@@ -233,5 +235,9 @@ impl Program {
 fn limits_note(pid: ProcessId) -> Option<Note> {
     let current = Cgroup::root()?.descendant(&cgroup::path_of(pid)?)?;
     let is_set = |file| fs::read_to_string(current.directory().join(file)).is_ok_and(|limit| !limit.starts_with("max"));
-    ["memory.max", "cpu.max"].into_iter().any(is_set).then(|| Note::advice(HIDDEN_LIMITS))
+    let has_limits = ["memory.max", "cpu.max"].into_iter().any(is_set);
+    if !has_limits {
+        return None;
+    }
+    Some(Note::advice(HIDDEN_LIMITS))
 }

@@ -25,6 +25,9 @@ impl Dropped {
 
     /// `None` if nothing was dropped.
     pub(crate) fn note(self) -> Option<Note> {
+        if self.total() == 0 {
+            return None;
+        }
         let causes = [
             (self.rate, "exceeded --rate"),
             (self.mtu, "exceeded --mtu"),
@@ -33,6 +36,6 @@ impl Dropped {
         ];
         let causes = causes.iter().filter(|(count, _)| *count > 0).map(|(count, cause)| format!("{count} {cause}"));
         let causes = joined(causes, ", ");
-        (self.total() > 0).then(|| Note::advice(format!("the slow link dropped packets: {causes}")))
+        Some(Note::advice(format!("the slow link dropped packets: {causes}")))
     }
 }

@@ -142,7 +142,9 @@ mod tests {
     /// Passes 10,000 packets through the queue, one per `interval`.
     fn pass(shape: &str, interval: Duration) -> Vec<(Duration, Frame)> {
         let mut queue = queue(shape);
-        (0..10_000).for_each(|number| queue.push(frame(number, 100, false), interval * number));
+        for number in 0..10_000 {
+            queue.push(frame(number, 100, false), interval * number);
+        }
         drain(&mut queue)
     }
 
@@ -179,7 +181,9 @@ mod tests {
     fn each_direction_has_its_own_rate_and_buffer() {
         let mut queue = queue("rate=1mbit");
         // With its Ethernet header, each packet takes 10 ms.
-        (0..40).for_each(|number| queue.push(frame(number, 1236, number % 2 == 0), Duration::ZERO));
+        for number in 0..40 {
+            queue.push(frame(number, 1236, number % 2 == 0), Duration::ZERO);
+        }
         let times: Vec<_> = drain(&mut queue).iter().map(|(due, _)| due.as_millis()).collect();
         assert_eq!(times, (1..=11).flat_map(|step| [step * 10; 2]).collect::<Vec<_>>());
         assert_eq!(queue.dropped, Dropped { rate: 18, ..Dropped::default() });
@@ -199,14 +203,18 @@ mod tests {
     #[test]
     fn the_mtu_counts_the_ip_packet() {
         let mut queue = queue("mtu=1200");
-        (1200..=1201).for_each(|len| queue.push(frame(0, len, false), Duration::ZERO));
+        for len in 1200..=1201 {
+            queue.push(frame(0, len, false), Duration::ZERO);
+        }
         assert_eq!((drain(&mut queue)[0].1.ip_len(), queue.dropped.mtu), (1200, 1));
     }
 
     #[test]
     fn a_full_queue_counts_what_it_drops_and_recovers() {
         let mut queue = queue("delay=1s");
-        (0..2000).for_each(|number| queue.push(frame(number, 60_000, false), Duration::ZERO));
+        for number in 0..2000 {
+            queue.push(frame(number, 60_000, false), Duration::ZERO);
+        }
         let held = drain(&mut queue).len();
         assert!((MAX_BYTES / 61_000..=MAX_BYTES / 60_000).contains(&held));
         assert_eq!((queue.dropped.overflow, queue.bytes), (2000 - held as u64, 0));

@@ -214,6 +214,9 @@ pub(crate) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFault]) -> Res
             Err(error) if is_race(&error) && Instant::now() < deadline => continue,
             done => done.with_context(|| in_place(&plan.place.label))?,
         }
-        return restored.iter().try_for_each(|old| old.record_open_sockets(ns, nft));
+        for old in &restored {
+            old.record_open_sockets(ns, nft)?;
+        }
+        return Ok(());
     }
 }

@@ -24,7 +24,10 @@ impl Approved {
 
     /// For a share whose name the controller has derived, and found to be free on all hosts.
     pub(crate) fn with_agreed_name(mut self) -> Self {
-        self.plans_mut().for_each(|plan| (plan.naming, plan.separate) = (Naming::Agreed, true));
+        for plan in self.plans_mut() {
+            plan.naming = Naming::Agreed;
+            plan.separate = true;
+        }
         self
     }
 }
@@ -56,7 +59,9 @@ pub(in crate::inject) fn take_next(plans: &mut FaultPlans, error: &Error) -> Res
     let mut has_changed = false;
     for (plan, _) in plans.iter_mut().filter(|(plan, _)| plan.fault.name == taken && plan.naming != Naming::Agreed) {
         let inode = plan.place.ns.id()?.inode;
-        plan.companions.iter_mut().for_each(|(companion, _)| recompile_as(companion, next.companion(inode)));
+        for (companion, _) in &mut plan.companions {
+            recompile_as(companion, next.companion(inode));
+        }
         recompile_as(plan, next.clone());
         has_changed = true;
     }

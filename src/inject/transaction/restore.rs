@@ -48,7 +48,9 @@ pub(in crate::inject) fn restored(ns: &NetNs, old: &ActiveFault, facts: &NetnsFa
         let processes = processes::find(&snapshot, &fault.peers, &facts.here)?;
         if old.moved.is_some() {
             moved_servers = MovedServers::move_to_own_cgroups(&processes.pids, false).ok();
-            moved_servers.iter_mut().for_each(MovedServers::tag_sockets);
+            if let Some(servers) = &mut moved_servers {
+                servers.tag_sockets();
+            }
         }
         facts.processes = match &moved_servers {
             Some(moved) => Some(SocketOwner::Moved {

@@ -144,7 +144,10 @@ fn find_scope_escape(scope: &ResolvedScope) -> Option<Finding> {
         }
         ProgramScope::Unit(unit) => {
             let current = cgroup::of_unit(&Cgroup::root()?, unit).ok().and_then(|cgroup| cgroup.id());
-            (current != Some(scope.id)).then(|| restarted(format!("unit {unit} has stopped or restarted")))
+            if current == Some(scope.id) {
+                return None;
+            }
+            Some(restarted(format!("unit {unit} has stopped or restarted")))
         }
     }
 }
@@ -187,7 +190,10 @@ fn find_scope_exit(scope: &ResolvedScope) -> Option<Finding> {
     let cgroups = Cgroup::root()?.descendants();
     let mut own = cgroups.iter().filter(|cgroup| cgroup.name() == name);
     let is_empty = own.all(|cgroup| cgroup.members().is_ok_and(|members| members.is_empty()));
-    is_empty.then(|| Finding::escape(Cause::Unverified, format!("process {pid} has exited")))
+    if !is_empty {
+        return None;
+    }
+    Some(Finding::escape(Cause::Unverified, format!("process {pid} has exited")))
 }
 
 /// Nodes that run now, but that a partition has left out because they were stopped.

@@ -98,7 +98,10 @@ impl BypassWatch {
         }
         let has_delivered = socket.segments_sent > earlier.map_or(0, |earlier| earlier.segments_sent)
             && socket.acknowledged > earlier.map_or(0, |earlier| earlier.written);
-        (has_delivered && self.is_bypass(fault, socket.local, socket.remote)).then_some(socket.local)
+        if !has_delivered || !self.is_bypass(fault, socket.local, socket.remote) {
+            return None;
+        }
+        Some(socket.local)
     }
 
     fn is_bypass(&self, fault: &Fault, server: SocketAddr, client: SocketAddr) -> bool {

@@ -62,7 +62,10 @@ impl<'a> LeakProbe<'a> {
 
         let Some(text) = self.checked().describe_leaks(baseline, &SharedReadings::default())? else { return Ok(None) };
         let has_lasted = read(&self.namespace.nft)?.iter().any(|listed| listed.is(&self.fault) && listed.is_active());
-        Ok(has_lasted.then_some(text))
+        if !has_lasted {
+            return Ok(None);
+        }
+        Ok(Some(text))
     }
 
     fn has_open_connections(&self, baseline: &Baseline) -> Result<bool> {

@@ -158,7 +158,9 @@ fn data_that_arrived_right_after_the_baseline_was_in_flight() {
     let stopped = StoppedTraffic::here(&host.snapshot(), &fault, &NetnsFacts::default(), &[]).unwrap();
     for (ms_since_received, leaks) in [(5000, 0), (960, 0), (940, 1)] {
         let mut after = counts(&host, CONNECTION, RECEIVED);
-        after.sockets.values_mut().for_each(|socket| socket.ms_since_received = ms_since_received);
+        for socket in after.sockets.values_mut() {
+            socket.ms_since_received = ms_since_received;
+        }
         // The socket was still waiting for `accept` at the baseline.
         assert_eq!(find_leaks(&stopped, &Counts::default(), &after, ELAPSED).len(), leaks, "{ms_since_received}");
     }

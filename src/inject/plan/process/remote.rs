@@ -46,13 +46,14 @@ fn opened_connections(traffic: &Traffic, is_blocked: impl Fn(u16) -> bool) -> BT
 impl Decision {
     /// Reports that the fault can affect other programs.
     pub(super) fn bystander_note(&self, peer: &str) -> Option<Note> {
+        if self.blocked.is_empty() {
+            return None;
+        }
         let ports = short_list(&self.blocked);
-        (!self.blocked.is_empty()).then(|| {
-            Note::caveat(format!(
-                "outgoing connections to port {ports} are also affected for other programs on the host of {peer}; use \
-                 --connects-to to choose other ports"
-            ))
-        })
+        Some(Note::caveat(format!(
+            "outgoing connections to port {ports} are also affected for other programs on the host of {peer}; use \
+             --connects-to to choose other ports"
+        )))
     }
 
     /// Reports what the process can still do. `unnamed` are its listening ports that the fault does not cover.

@@ -189,15 +189,20 @@ fn target_set(name: &'static str, ip: Ip, key: Vec<Key>, targets: &[ResolvedPeer
             add(Element::range(&[first_address], &[last_address]));
             continue;
         };
-        // Ranges in concatenations start to match slightly after the commit (`nft_set_commit_update`).
-        let is_short = ports.last - ports.first < MAX_SINGLE_PORTS;
-        let single = (ports.first..=ports.last).filter(|_| is_short).map(|port| (port, port));
-        for (first, last) in single.chain((!is_short).then_some((ports.first, ports.last))) {
+        let mut add_ports = |first: u16, last: u16| {
             let first = first.to_be_bytes();
             let last = last.to_be_bytes();
             for proto in protos {
                 add(Element::range(&[first_address, &[*proto], &first], &[last_address, &[*proto], &last]));
             }
+        };
+        // Ranges in concatenations start to match slightly after the commit (`nft_set_commit_update`).
+        if ports.last - ports.first < MAX_SINGLE_PORTS {
+            for port in ports.first..=ports.last {
+                add_ports(port, port);
+            }
+        } else {
+            add_ports(ports.first, ports.last);
         }
     }
     // A hash is faster than an interval tree, and grows better.
@@ -247,12 +252,16 @@ fn merged(ports: impl Iterator<Item = Ports>) -> Vec<Ports> {
 
 /// Removes the `taken` ports from the ranges.
 fn without(ranges: Vec<Ports>, taken: Ports) -> Vec<Ports> {
-    let cut = |Ports { first, last }: Ports| {
-        let before = (first < taken.first).then(|| Ports { first, last: last.min(taken.first - 1) });
-        let behind = (last > taken.last).then(|| Ports { first: first.max(taken.last + 1), last });
-        before.into_iter().chain(behind)
-    };
-    ranges.into_iter().flat_map(cut).collect()
+    let mut left = Vec::new();
+    for Ports { first, last } in ranges {
+        if first < taken.first {
+            left.push(Ports { first, last: last.min(taken.first - 1) });
+        }
+        if last > taken.last {
+            left.push(Ports { first: first.max(taken.last + 1), last });
+        }
+    }
+    left
 }
 
 /// Builds a set of frame protocols that expire after `timeout`, if one is given. One lookup then enables a whole chain
@@ -267,7 +276,8 @@ pub(super) fn gate(name: &'static str, timeout: Option<Duration>, ether_types: &
 pub(super) fn gate_of(fault: &Fault) -> Option<Set> {
     match fault.lifetime {
         Lifetime::Lease(lease) => Some(renewed(lease)),
-        Lifetime::Open | Lifetime::Held => fault.is_inbound_block().then(|| gate(GATE_SET, None, &EVERY_PROTOCOL)),
+        Lifetime::Open | Lifetime::Held if fault.is_inbound_block() => Some(gate(GATE_SET, None, &EVERY_PROTOCOL)),
+        Lifetime::Open | Lifetime::Held => None,
     }
 }
 

@@ -20,7 +20,10 @@ impl Display for Ruleset {
         if sets.any(|set| set.interval && set.key.contains(&Key::L4proto)) {
             writeln!(f, "# On Linux 7.3, nft 1.0.6 cannot load a lookup of `meta l4proto` in a set with ranges.")?;
         }
-        self.tables.iter().try_for_each(|table| table.fmt(f))
+        for table in &self.tables {
+            table.fmt(f)?;
+        }
+        Ok(())
     }
 }
 
@@ -41,8 +44,12 @@ impl Display for Table {
         for counter in &self.counters {
             writeln!(f, "\tcounter {counter} {{\n\t}}")?;
         }
-        self.sets.iter().try_for_each(|set| set.fmt(f))?;
-        self.chains.iter().try_for_each(|chain| chain.fmt(f))?;
+        for set in &self.sets {
+            set.fmt(f)?;
+        }
+        for chain in &self.chains {
+            chain.fmt(f)?;
+        }
         for (field, value) in &self.fields {
             writeln!(f, "\tchain {} {{\n\t\tcomment \"{value}\"\n\t}}", field.chain())?;
         }
@@ -132,7 +139,9 @@ impl Display for Chain {
         if let Some(hook) = &self.hook {
             writeln!(f, "\t\t{hook}")?;
         }
-        self.rules.iter().try_for_each(|rule| writeln!(f, "\t\t{rule}"))?;
+        for rule in &self.rules {
+            writeln!(f, "\t\t{rule}")?;
+        }
         writeln!(f, "\t}}")
     }
 }
@@ -259,6 +268,11 @@ impl Display for Time {
             (millis / 1000 % 60, "s"),
             (millis % 1000, "ms"),
         ];
-        parts.iter().filter(|(amount, _)| *amount > 0).try_for_each(|(amount, unit)| write!(f, "{amount}{unit}"))
+        for (amount, unit) in parts {
+            if amount > 0 {
+                write!(f, "{amount}{unit}")?;
+            }
+        }
+        Ok(())
     }
 }

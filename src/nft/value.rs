@@ -99,9 +99,14 @@ impl Set {
     /// The declared capacity, if any. Without one, the hash table (`rhashtable`) grows only after elements are added.
     /// Its chains are then long while a transaction fills it, which took a third of the time for 100,000 elements.
     pub fn size(&self) -> Option<u32> {
+        if let Some(dynamic) = self.dynamic {
+            return dynamic.size;
+        }
         let is_fixed = !self.interval && !self.timeout && !self.elements.is_empty();
-        let fixed = || is_fixed.then(|| u32::try_from(self.elements.len()).ok()).flatten();
-        self.dynamic.map_or_else(fixed, |dynamic| dynamic.size)
+        if !is_fixed {
+            return None;
+        }
+        u32::try_from(self.elements.len()).ok()
     }
 
     /// nft declares a set of raw bytes by an expression, since plain integers have no size.

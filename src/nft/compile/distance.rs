@@ -15,17 +15,20 @@ impl Compiler<'_> {
         if !self.resets() {
             return Vec::new();
         }
-        let of = |(peers, hops): &(IpNet, u8)| {
+        let mut rules = Vec::new();
+        for (peers, hops) in &self.facts.hops {
             let ip = version(peers);
             let here = TTL.saturating_sub(*hops).max(1);
             let set = |order, ttl: u8| {
                 let out = self.oif_is_lo(order);
                 rule([is_of(ip.saddr(), peers), out, Stmt::Write(ip.ttl(), vec![ttl])])
             };
-            let to_others = set(Order::Ne, here.saturating_sub(1).max(1));
-            (*hops > 0).then(|| set(Order::Eq, here)).into_iter().chain([to_others])
-        };
-        self.facts.hops.iter().flat_map(of).collect()
+            if *hops > 0 {
+                rules.push(set(Order::Eq, here));
+            }
+            rules.push(set(Order::Ne, here.saturating_sub(1).max(1)));
+        }
+        rules
     }
 
     /// Accepts packets whose TTL expires before the dead host, so that the router replies as `traceroute` expects.

@@ -31,7 +31,7 @@ impl Compiler<'_> {
         for chain in chains.iter_mut().filter(|chain| chain.hook.is_some()) {
             // A packet that was rerouted to lo to be dropped has a loopback address now, which may be excepted.
             let sees_doomed = family == Family::Inet && matches!(chain.hook, Some(Hook::Prerouting(_)));
-            let not_doomed = sees_doomed.then(|| lacks_tag(tags::DOOMED));
+            let not_doomed = if sees_doomed { Some(lacks_tag(tags::DOOMED)) } else { None };
             let accepting = |conditions: &Match| rule(not_doomed.iter().chain(conditions).cloned().chain([accept()]));
             chain.rules.splice(0..0, matches.iter().map(accepting));
         }
@@ -79,7 +79,9 @@ fn ndp() -> Vec<Match> {
 
 /// Matches ARP from or to a spared neighbour.
 fn arp(family: Family) -> Vec<Match> {
-    let is_arp = (family != Family::Arp).then(is_arp);
-    let by_address = |key| is_arp.iter().cloned().chain([Stmt::In(vec![key], Ip::V4.name(sets::SPARED))]).collect();
+    let by_address = |key| {
+        let is_spared = Stmt::In(vec![key], Ip::V4.name(sets::SPARED));
+        if family == Family::Arp { vec![is_spared] } else { vec![is_arp(), is_spared] }
+    };
     vec![by_address(Key::ArpSaddr), by_address(Key::ArpDaddr)]
 }

@@ -45,7 +45,10 @@ impl Compiler<'_> {
 
     /// Lets the packet pass the egress hook of the bridge device. The forward hook still handles it.
     pub(super) fn allow_detour(&self) -> Option<Rule> {
-        self.has_detour().then(|| rule([has_tag(tags::DETOUR), accept()]))
+        if !self.has_detour() {
+            return None;
+        }
+        Some(rule([has_tag(tags::DETOUR), accept()]))
     }
 
     fn has_detour(&self) -> bool {

@@ -153,7 +153,10 @@ impl Compiler<'_> {
 
     /// Matches what health checks send, so that they use up no limit that the fault applies to the test's packets.
     pub(super) fn sent_by_health_check(&self) -> Option<Vec<Stmt>> {
-        self.fault.can_recognize_checks().then(|| vec![is_tcp(), is_among(Key::Sport, HEALTH_CHECK_PORTS)])
+        if !self.fault.can_recognize_checks() {
+            return None;
+        }
+        Some(vec![is_tcp(), is_among(Key::Sport, HEALTH_CHECK_PORTS)])
     }
 
     /// Records the packets that may wait for a peer's MAC address, and then never reach a rule that counts.

@@ -74,7 +74,7 @@ impl Compiler<'_> {
         if from {
             rules.extend(self.by_sender(Family::Inet));
             // The loss is applied to a forwarded packet when it leaves.
-            let here = self.is_lossy().then(|| fib(Order::Ne, UNICAST));
+            let here = if self.is_lossy() { Some(fib(Order::Ne, UNICAST)) } else { None };
             rules.extend(when(&with_extra(self.matches_here(Way::From), here.as_ref()), &goto(FROM_PEER)));
             rules.extend(self.opened().map(|opened| rule([opened, goto(FROM_PEER)])));
             rules.extend(self.gateway_frames(Way::From, FROM_PEER));
@@ -145,9 +145,9 @@ impl Compiler<'_> {
         let mut judged = Vec::new();
         if refuses {
             // Data that the dead process had already written is still sent, so its socket must receive the ACKs.
-            judged.extend(
-                (self.ends_open() && self.facts.has_sockets()).then(|| rule([Stmt::Marked(FORGED_MARK), accept()])),
-            );
+            if self.ends_open() && self.facts.has_sockets() {
+                judged.push(rule([Stmt::Marked(FORGED_MARK), accept()]));
+            }
             judged.extend(when(&self.matches_here(Way::To), &goto(REFUSE)));
             if !self.uses_egress() {
                 // `matches_here` skips lo for the connections that the peer opened.
@@ -165,7 +165,10 @@ impl Compiler<'_> {
 
     /// Exempts a host's packets to itself from `unreachable`, because they cross no router.
     fn local_is_spared(&self, local: &[Stmt]) -> Option<Rule> {
-        matches!(self.fault.kind, Failure::Unreachable(_)).then(|| rule(local.iter().cloned().chain([accept()])))
+        if !matches!(self.fault.kind, Failure::Unreachable(_)) {
+            return None;
+        }
+        Some(rule(local.iter().cloned().chain([accept()])))
     }
 
     /// Handles forwarded packets.
@@ -336,7 +339,10 @@ impl Compiler<'_> {
 
     /// The set that has elements for as long as bare ACKs are dropped instead of rejected.
     pub(super) fn absorb(&self) -> Option<Set> {
-        self.ends_open().then(|| sets::gate(ABSORB, Some(FIN_WAIT), &Ip::BOTH.map(Ip::ether_type)))
+        if !self.ends_open() {
+            return None;
+        }
+        Some(sets::gate(ABSORB, Some(FIN_WAIT), &Ip::BOTH.map(Ip::ether_type)))
     }
 
     /// Frames that leave this host, its own and those it forwards.
@@ -354,7 +360,9 @@ impl Compiler<'_> {
         }
         if to {
             // Neighbour solicitations are still sent, as they would be to a host that does not reply.
-            rules.extend(self.sends_neighbour_requests().then(|| rule([asks(), accept()])));
+            if self.sends_neighbour_requests() {
+                rules.push(rule([asks(), accept()]));
+            }
             rules.extend(self.allow_detour());
             rules.extend(when(&self.matches(Way::To), &goto(TO_PEER)));
             rules.extend(self.gateway_frames(Way::To, TO_PEER));

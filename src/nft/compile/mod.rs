@@ -123,8 +123,11 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
         compiler.slow()
     } else if fault.members.is_empty() {
         let [copies4, copies6] = Ip::BOTH.map(|ip| compiler.copies(ip));
-        let below_ip = fault.scope.is_none().then(|| [compiler.netdev(), compiler.bridge(), compiler.arp()]);
-        [compiler.inet(), copies4, copies6].into_iter().chain(below_ip.into_iter().flatten()).flatten().collect()
+        let mut below_ip = Vec::new();
+        if fault.scope.is_none() {
+            below_ip.extend([compiler.netdev(), compiler.bridge(), compiler.arp()]);
+        }
+        [compiler.inet(), copies4, copies6].into_iter().chain(below_ip).flatten().collect()
     } else {
         compiler.between_processes().into_iter().collect()
     };
@@ -139,7 +142,9 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
     }
     if let Some(table) = tables.iter_mut().find(|table| table.family == Family::Inet) {
         table.fields = vec![(Field::Version, env!("CARGO_PKG_VERSION").into())];
-        table.fields.extend(facts.has_companion.then(|| (Field::Companion, "yes".into())));
+        if facts.has_companion {
+            table.fields.push((Field::Companion, "yes".into()));
+        }
         table.fields.extend(MatchedCgroups::of(fault, facts).to_field().map(|ids| (Field::Cgroups, ids)));
         table.fields.extend(MovedCgroups::of(fault, facts).map(|moved| (Field::Moved, moved.to_field())));
         if fault.allows_no_hits {
@@ -156,7 +161,9 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
         }
         table.bounds = Some(Bounds::of(&fault.peers).to_string());
     }
-    tables.iter_mut().for_each(listing::adapt);
+    for table in &mut tables {
+        listing::adapt(table);
+    }
     Ruleset { tables }
 }
 
@@ -206,31 +213,42 @@ impl Compiler<'_> {
     /// Builds a table of this fault from `sets` and the non-empty `chains`. Returns `None` if no base chain has rules.
     fn table(&self, family: Family, sets: Vec<Set>, mut chains: Vec<Chain>) -> Option<Table> {
         if !self.facts.rewrites {
-            chains.iter_mut().for_each(without_writes::remove_from);
+            for chain in &mut chains {
+                without_writes::remove_from(chain);
+            }
         }
         if self.facts.translates {
-            chains.iter_mut().for_each(nat::hide_doomed);
+            for chain in &mut chains {
+                nat::hide_doomed(chain);
+            }
         }
         chains.retain(|chain| !chain.rules.is_empty());
-        chains.iter().any(|chain| chain.hook.is_some()).then(|| self.gated_table(family, sets, chains))
+        if chains.iter().all(|chain| chain.hook.is_none()) {
+            return None;
+        }
+        Some(self.gated_table(family, sets, chains))
     }
 
     /// Adds the gate and the exceptions to the base chains, and leaves out unused sets.
     fn gated_table(&self, family: Family, mut sets: Vec<Set>, mut chains: Vec<Chain>) -> Table {
         self.insert_exceptions(family, &mut sets, &mut chains);
         if !self.facts.support.has(Feature::Fib) {
-            chains.iter_mut().for_each(fallback::replace_route_lookups);
+            for chain in &mut chains {
+                fallback::replace_route_lookups(chain);
+            }
         }
         if family == Family::Inet {
-            chains.iter_mut().flat_map(|chain| &mut chain.rules).flat_map(|rule| &mut rule.0).for_each(in_ip_stack);
+            let rules = chains.iter_mut().flat_map(|chain| &mut chain.rules);
+            for stmt in rules.flat_map(|rule| &mut rule.0) {
+                in_ip_stack(stmt);
+            }
         }
         if let Some(gate) = sets::gate_of(self.fault) {
             // While the gate set is empty, the chain accepts every packet and skips its other rules.
             let shut = rule([Stmt::NotIn(vec![Key::Protocol], gate.name), Stmt::Do(Verdict::Accept)]);
-            chains
-                .iter_mut()
-                .filter(|chain| chain.hook.is_some())
-                .for_each(|chain| chain.rules.insert(0, shut.clone()));
+            for chain in chains.iter_mut().filter(|chain| chain.hook.is_some()) {
+                chain.rules.insert(0, shut.clone());
+            }
             sets.insert(0, gate);
         }
         let is_used = |set: &Set| set.name == GATE_SET || chains.iter().any(|chain| mentions(chain, set.name));
@@ -348,7 +366,10 @@ impl Compiler<'_> {
 
     fn proto(&self) -> Option<Stmt> {
         let proto = self.fault.proto;
-        (!proto.is_every()).then(|| Stmt::Is(Key::L4proto, Order::Eq, proto.numbers().to_vec()))
+        if proto.is_every() {
+            return None;
+        }
+        Some(Stmt::Is(Key::L4proto, Order::Eq, proto.numbers().to_vec()))
     }
 
     /// Whether the fault closes the connections that are open when it begins.

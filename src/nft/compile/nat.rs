@@ -38,17 +38,23 @@ impl Compiler<'_> {
 
     /// Handles connections that were addressed to a peer and then DNATed.
     pub(super) fn translated(&self, to: bool, from: bool, refuses: bool) -> Vec<Rule> {
-        let to = if refuses { Some(REFUSE) } else { to.then_some(TO_PEER) };
-        let ways = [(to, Way::To), (from.then_some(FROM_PEER), Way::From)];
-        let of = |(chain, way): (Option<&'static str>, Way)| Some(when(&self.matches_translated(way), &goto(chain?)));
-        ways.into_iter().filter_map(of).flatten().collect()
+        let mut rules = Vec::new();
+        if refuses || to {
+            let chain = if refuses { REFUSE } else { TO_PEER };
+            rules.extend(when(&self.matches_translated(Way::To), &goto(chain)));
+        }
+        if from {
+            rules.extend(when(&self.matches_translated(Way::From), &goto(FROM_PEER)));
+        }
+        rules
     }
 
     /// Handles this host's packets after DNAT.
     pub(super) fn output_translated(&self, to: bool, refuses: bool) -> Vec<Rule> {
-        let Some(chain) = (if refuses { Some(REFUSE) } else { to.then_some(rerouting(Way::To)) }) else {
+        if !refuses && !to {
             return Vec::new();
-        };
+        }
+        let chain = if refuses { REFUSE } else { rerouting(Way::To) };
         let mut rules = when(&self.matches_translated(Way::To), &goto(chain));
         if !rules.is_empty() && matches!(self.fault.kind, Failure::DeadProcess(_)) {
             // A reject in this hook makes `sendto` fail with EPERM. The input hook rejects local datagrams instead.
@@ -84,10 +90,16 @@ impl Compiler<'_> {
         if !from || !self.matches_before_snat() {
             return Vec::new();
         }
-        // The prerouting hook cannot recognize a scope's flow while the reply has the address and port that SNAT chose.
-        let translations = [(!self.is_lossy()).then(is_dnat), self.fault.scope.is_some().then(is_snat)];
         let of = |nat: Stmt| when(&with_extra(self.matches(Way::From), Some(&nat)), &goto(FROM_PEER));
-        translations.into_iter().flatten().flat_map(of).collect()
+        let mut rules = Vec::new();
+        if !self.is_lossy() {
+            rules.extend(of(is_dnat()));
+        }
+        // The prerouting hook cannot recognize a scope's flow while the reply has the address and port that SNAT chose.
+        if self.fault.scope.is_some() {
+            rules.extend(of(is_snat()));
+        }
+        rules
     }
 
     /// Handles packets from other hosts that DNAT sent to a local peer. This host's own pass the prerouting hook later.
@@ -149,9 +161,11 @@ impl Compiler<'_> {
     /// A forged probe for sequence numbers is invalid to conntrack and would not be NATed, so it already has the
     /// addresses that its receiver expects. A forged FIN or RST must be tracked, or later packets would be invalid.
     pub(super) fn untracked(&self) -> Option<Rule> {
+        if !self.facts.translates || !self.speaks_for_others() {
+            return None;
+        }
         let is_probe = Stmt::Is(Key::TcpFlags(FIN | RST), Order::Eq, vec![0]);
-        (self.facts.translates && self.speaks_for_others())
-            .then(|| rule([has_tag(tags::FORGED_TAG), is_probe, Stmt::NoTrack]))
+        Some(rule([has_tag(tags::FORGED_TAG), is_probe, Stmt::NoTrack]))
     }
 
     /// Exempts this host's bare ACKs to a dead process from DNAT, after which the output hook would drop them. They then

@@ -57,9 +57,14 @@ impl Compiler<'_> {
         let ends = [(from, Key::ArpSaddr, Key::ArpDaddr, FROM_PEER), (to, Key::ArpDaddr, Key::ArpSaddr, TO_PEER)];
         let of = |(_, peer, other, fate): (bool, Key, Key, &'static str)| {
             let scope = self.scope(Ip::V4, other)?;
-            let is_arp = (family == Family::Bridge).then(is_arp);
-            let stmts = is_arp.into_iter().chain([Stmt::In(vec![peer], hosts.name)]).chain(scope);
-            Some(rule(stmts.chain([goto(fate)])))
+            let mut stmts = Vec::new();
+            if family == Family::Bridge {
+                stmts.push(is_arp());
+            }
+            stmts.push(Stmt::In(vec![peer], hosts.name));
+            stmts.extend(scope);
+            stmts.push(goto(fate));
+            Some(Rule(stmts))
         };
         ends.into_iter().filter(|(judged, ..)| *judged).filter_map(of).collect()
     }

@@ -29,16 +29,21 @@ impl Compiler<'_> {
             let refused = [has_tag(self.refusal_tag())].into_iter().chain(conditions);
             rule(refused.chain([tag(tags::COPY), copy]).chain(doomed(ip)))
         };
-        // Copy to lo, where the code that closes open connections captures the client's segments.
-        let by_tcp = self.resets().then(|| aside(Some(is_tcp()), Stmt::CopyTo(ip.loopback())));
+
+        let mut rules = Vec::new();
+        if self.resets() {
+            // Copy to lo, where the code that closes open connections captures the client's segments.
+            rules.push(aside(Some(is_tcp()), Stmt::CopyTo(ip.loopback())));
+        }
         // An ICMP error about a packet on lo would need the peer's address as its source, which this host does not
         // have.
-        let by_icmp = aside(None, Stmt::CopyOnward(ip.daddr()));
+        rules.push(aside(None, Stmt::CopyOnward(ip.daddr())));
+        if self.copies_answers() {
+            let copy = [has_tag(tags::ANSWER), tag(tags::DOOMED), Stmt::CopyTo(ip.loopback())];
+            rules.push(rule(copy.into_iter().chain(doomed(ip))));
+        }
+
         let family = if ip == Ip::V4 { Family::Ip } else { Family::Ip6 };
-        let answers = self.copies_answers().then(|| {
-            rule([has_tag(tags::ANSWER), tag(tags::DOOMED), Stmt::CopyTo(ip.loopback())].into_iter().chain(doomed(ip)))
-        });
-        let rules = by_tcp.into_iter().chain([by_icmp]).chain(answers).collect();
         self.table(family, Vec::new(), vec![chain("copy", Some(Hook::Reroute(FIRST + 2)), rules)])
     }
 
@@ -46,7 +51,9 @@ impl Compiler<'_> {
     pub(super) fn answer(&self) -> Chain {
         let mut rules = Vec::new();
         if self.rejects_copies() {
-            rules.extend(self.resets().then(|| rule([is_tcp(), accept()])));
+            if self.resets() {
+                rules.push(rule([is_tcp(), accept()]));
+            }
             // The kernel does not limit the errors that it sends to itself.
             let local = with_extra(self.local_datagrams_before_dnat(), Some(&has_tag(tags::COPY)));
             rules.extend(when(&local, &goto(REFUSE)));
@@ -54,7 +61,8 @@ impl Compiler<'_> {
             rules.extend(self.refused_unlimited(&[has_tag(tags::COPY)]));
         }
         // A base chain would cost every other program time, so a scoped fault's output chain continues here.
-        chain(ANSWER, self.fault.scope.is_none().then_some(Hook::Output(FIRST + 1)), rules)
+        let hook = self.fault.scope.is_none().then_some(Hook::Output(FIRST + 1));
+        chain(ANSWER, hook, rules)
     }
 
     /// Passes copies on to [`answer`](Self::answer), and selects datagrams for rejection before they are fragmented or NATed.
@@ -68,12 +76,15 @@ impl Compiler<'_> {
             let whole = self.matches_of(Way::To, ip).into_iter().map(move |stmts| [&stmts[..], &long].concat());
             when(&whole.collect::<Vec<_>>(), &goto(rerouting(Way::To)))
         };
-        // If rules cannot reroute the datagrams, their senders would get EPERM instead.
-        let refused_whole = self.fault.kind != Failure::Rebooted && self.facts.rewrites;
-        let datagrams = refused_whole.then(|| Ip::BOTH.into_iter().flat_map(of));
+
         let copies = rule([has_tag(tags::COPY), if self.fault.scope.is_some() { goto(ANSWER) } else { accept() }]);
-        let local = when(&self.local_datagrams_before_dnat(), &goto(rerouting(Way::To)));
-        [copies].into_iter().chain(datagrams.into_iter().flatten()).chain(local).collect()
+        let mut rules = vec![copies];
+        // If rules cannot reroute the datagrams, their senders would get EPERM instead.
+        if self.fault.kind != Failure::Rebooted && self.facts.rewrites {
+            rules.extend(Ip::BOTH.into_iter().flat_map(of));
+        }
+        rules.extend(when(&self.local_datagrams_before_dnat(), &goto(rerouting(Way::To))));
+        rules
     }
 
     /// playdead reads the answers to its sequence number probes on lo. Without the egress hook, a local peer's answer

@@ -11,7 +11,9 @@ use super::{Chain, Failure, Fault, Hook, LossScope, Rule, Set, Stmt, Table, Upda
 /// Does nothing unless the fault is a twin.
 pub(super) fn adapt(tables: &mut [Table], fault: &Fault) {
     if fault.name.is_twin(fault.kind) && hides_packets(fault.kind) {
-        tables.iter_mut().for_each(split);
+        for table in tables {
+            split(table);
+        }
     }
 }
 
@@ -46,17 +48,22 @@ fn split(table: &mut Table) {
 
     for chain in &mut table.chains {
         chain.hook = chain.hook.take().map(|hook| shifted(hook, 1));
-        chain.rules.iter_mut().for_each(|rule| rule.0.retain(|stmt| !matches!(stmt, Stmt::Count(_))));
+        for rule in &mut chain.rules {
+            rule.0.retain(|stmt| !matches!(stmt, Stmt::Count(_)));
+        }
     }
     table.chains.extend(counting);
 }
 
 fn counting_chain(chain: &Chain) -> Chain {
     let hook = chain.hook.clone().map(|hook| shifted(hook, -1));
+    let mut rules = Vec::new();
     // A tagged packet was counted in the forward hook, and the chain that drops it may run after this one.
-    let tagged = matches!(hook, Some(Hook::Egress(..))).then(|| rule([is_tagged(), accept()]));
-    let rules = chain.rules.iter().map(|original| rule(original.0.iter().filter_map(counting_statement)));
-    let rules = tagged.into_iter().chain(rules.filter(has_effect)).collect();
+    if matches!(hook, Some(Hook::Egress(..))) {
+        rules.push(rule([is_tagged(), accept()]));
+    }
+    let counting = chain.rules.iter().map(|original| rule(original.0.iter().filter_map(counting_statement)));
+    rules.extend(counting.filter(has_effect));
     Chain { name: counting_name(&chain.name), hook, rules }
 }
 

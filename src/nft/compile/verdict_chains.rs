@@ -122,11 +122,13 @@ impl Compiler<'_> {
     fn beyond_the_queue(&self, backlog: Option<u32>, drop: DropMethod) -> Vec<Rule> {
         let places = backlog.map_or(self.facts.accept_queue, |backlog| backlog.saturating_add(1));
         let of = |ip: Ip| {
-            let over = Some(Rate { packets: 1, per: Per::Day, burst: places });
-            let key = vec![ip.daddr(), Key::Dport];
-            let queue = Stmt::Update(Update { set: ip.name(QUEUED), key, timeout: QUEUED_LIFE, over });
-            let conditions = [is_ip(ip), has_flags(SYN)].into_iter().chain((places > 0).then_some(queue));
-            count_and_drop_of(Way::To, drop, &[ip], conditions.collect())
+            let mut conditions = vec![is_ip(ip), has_flags(SYN)];
+            if places > 0 {
+                let over = Some(Rate { packets: 1, per: Per::Day, burst: places });
+                let key = vec![ip.daddr(), Key::Dport];
+                conditions.push(Stmt::Update(Update { set: ip.name(QUEUED), key, timeout: QUEUED_LIFE, over }));
+            }
+            count_and_drop_of(Way::To, drop, &[ip], conditions)
         };
         // The process would act on a check's request, and its traffic on behalf of the check would count as hits.
         let of_checks = self.sent_by_health_check().into_iter().flat_map(|is_check| {
@@ -209,7 +211,10 @@ impl Compiler<'_> {
 
     /// Accepts the probes that query the peer for a connection's sequence numbers (`linux::net::tcp_kill`).
     fn accept_probes(&self) -> Option<Rule> {
-        self.speaks_for_others().then(|| rule([has_tag(tags::FORGED_TAG), accept()]))
+        if !self.speaks_for_others() {
+            return None;
+        }
+        Some(rule([has_tag(tags::FORGED_TAG), accept()]))
     }
 
     /// Rejects packets as the kernel does for a closed port.

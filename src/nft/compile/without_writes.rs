@@ -8,7 +8,9 @@ use super::{Chain, Key, Rule, Stmt, Verdict};
 /// Drops local packets instead of rerouting them to lo, so their senders get EPERM. Removes the rules that only make a
 /// packet look more realistic.
 pub(super) fn remove_from(chain: &mut Chain) {
-    chain.rules.iter_mut().for_each(drop_instead_of_reroute);
+    for rule in &mut chain.rules {
+        drop_instead_of_reroute(rule);
+    }
     chain.rules.retain(|rule| !rule.0.iter().any(writes));
 }
 

@@ -80,20 +80,25 @@ impl Builder {
     pub fn add(&mut self, ruleset: &Ruleset) {
         let sets = ruleset.tables.iter().flat_map(|table| &table.sets);
         self.bytes.reserve(sets.map(|set| set.elements.len() * TYPICAL_ELEMENT_BYTES).sum());
-        ruleset.tables.iter().for_each(|table| self.add_table(table, false));
+        for table in &ruleset.tables {
+            self.add_table(table, false);
+        }
     }
 
     /// Like [`add`](Self::add), but with empty gates, so that the rules match nothing until [`Builder::open`].
     pub fn add_shut(&mut self, ruleset: &Ruleset) {
-        ruleset.tables.iter().for_each(|table| self.add_table(table, true));
+        for table in &ruleset.tables {
+            self.add_table(table, true);
+        }
     }
 
     /// Fills the gates of a fault, which starts its lease. The kernel fails the whole batch if one of its tables is
     /// missing.
     pub fn open(&mut self, ruleset: &Ruleset) {
         for table in &ruleset.tables {
-            let gates = table.sets.iter().filter(|set| set.name == GATE_SET);
-            gates.for_each(|gate| self.add_elements(table.family, &table.name, gate));
+            for gate in table.sets.iter().filter(|set| set.name == GATE_SET) {
+                self.add_elements(table.family, &table.name, gate);
+            }
         }
     }
 

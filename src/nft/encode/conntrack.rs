@@ -50,7 +50,10 @@ pub fn parse_tracked(message: &[u8]) -> Option<TrackedConnection> {
             };
             Some(SocketAddr::new(address, u16::from_be_bytes(*protocol.get(port)?.first_chunk()?)))
         };
-        (protocol.get(1)? == TCP).then_some((end(1, 3, 2)?, end(2, 4, 3)?))
+        if protocol.get(1)? != TCP {
+            return None;
+        }
+        Some((end(1, 3, 2)?, end(2, 4, 3)?))
     };
     let (from, to) = ends(1)?;
     let (server, client) = ends(2)?;

@@ -17,7 +17,11 @@ const KEY_END: u16 = 10;
 
 /// Appends the attribute that lists these elements of `set`. It must stay below 64 KiB.
 pub(super) fn put_elements(out: &mut Vec<u8>, set: &Set, elements: &[Element]) {
-    put_nested(out, ELEMENTS, |out| elements.iter().for_each(|element| put_element(out, set, element)));
+    put_nested(out, ELEMENTS, |out| {
+        for element in elements {
+            put_element(out, set, element);
+        }
+    });
 }
 
 /// A range of a concatenation is one element with two keys. Any other range is two elements: its first value, and the

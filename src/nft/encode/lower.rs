@@ -39,7 +39,9 @@ pub(super) fn lower(rule: &Rule, family: Family, lo: u32) -> object::Rule {
     // A table of one version sees no packets of the other.
     let knows_version = matches!(family, Family::Ip | Family::Ip6);
     let mut lowering = Lowering { family, lo, knows_version, knows_protocol: false, rule: object::Rule::new() };
-    rule.0.iter().for_each(|stmt| lowering.stmt(stmt));
+    for stmt in &rule.0 {
+        lowering.stmt(stmt);
+    }
     lowering.rule
 }
 

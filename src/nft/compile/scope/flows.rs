@@ -169,9 +169,12 @@ pub(super) fn record(sender: Sender) -> Vec<Rule> {
         add(&[is_tcp()], PORT_PAIRS, port_pair(direction));
     }
     for ip in Ip::BOTH {
-        let streams = [Sender::Program, Sender::Other].map(|direction| (Layout::tcp(ip), direction));
-        let pings = (sender == Sender::Program).then(|| (Layout::ping(ip, sender), sender));
-        for (layout, direction) in streams.into_iter().chain([(Layout::udp(ip), sender)]).chain(pings) {
+        let mut flows =
+            vec![(Layout::tcp(ip), Sender::Program), (Layout::tcp(ip), Sender::Other), (Layout::udp(ip), sender)];
+        if sender == Sender::Program {
+            flows.push((Layout::ping(ip, sender), sender));
+        }
+        for (layout, direction) in flows {
             add(&layout.conditions, layout.set, layout.key_from(direction));
         }
     }

@@ -73,7 +73,9 @@ impl Compiler<'_> {
             chain(FORGET, None, [self.for_own_packets(&Stmt::Do(Verdict::Return)), flows::forget()].concat()),
             chain(SENT, None, [contacts::record(), to_peers].concat()),
         ];
-        chains.extend(self.facts.translates.then(|| chain(SENT_NATED, None, nated)));
+        if self.facts.translates {
+            chains.push(chain(SENT_NATED, None, nated));
+        }
         chains
     }
 
@@ -164,7 +166,9 @@ impl Compiler<'_> {
         }
         if table.family == Family::Inet {
             let rules = table.chains.iter_mut().flat_map(|chain| &mut chain.rules);
-            rules.flat_map(|rule| &mut rule.0).for_each(in_ip_stack);
+            for stmt in rules.flat_map(|rule| &mut rule.0) {
+                in_ip_stack(stmt);
+            }
         }
     }
 }

@@ -43,9 +43,17 @@ impl Compiler<'_> {
             let key = reply_key(ip, Side::Egress);
             rule([is_mark(self.dnat_mark()), Stmt::Update(Update { set, key, timeout: FLOW_TIMEOUT, over: None })])
         };
-        let divert = self.affects(Way::To).then(|| goto(divert_chain(Side::Egress, Way::To)));
-        let divert = rule([is_mark(self.dnat_mark()), mark(0)].into_iter().chain(divert));
-        Ip::BOTH.into_iter().filter(|_| self.affects(Way::From)).map(record).chain([divert]).collect()
+        let mut divert = vec![is_mark(self.dnat_mark()), mark(0)];
+        if self.affects(Way::To) {
+            divert.push(goto(divert_chain(Side::Egress, Way::To)));
+        }
+
+        let mut rules = Vec::new();
+        if self.affects(Way::From) {
+            rules.extend(Ip::BOTH.map(record));
+        }
+        rules.push(Rule(divert));
+        rules
     }
 
     pub(super) fn select_dnat_replies(&self) -> Vec<Rule> {

@@ -83,13 +83,16 @@ impl Compiler<'_> {
         netdev.chains.push(self.heartbeats());
         netdev.sets.push(running());
 
-        // Without a route, the kernel drops an IPv4 packet from one of its own addresses. `dup` routes a copy.
-        let copy = [mark(REROUTED_MARK), Stmt::CopyOnward(Key::Daddr4), Stmt::Do(Verdict::Drop)];
-        let ip = uses_loopback.then(|| Table {
-            chains: vec![loopback_return(vec![rule([is_mark(UNROUTED_MARK)].into_iter().chain(copy))])],
-            ..self.gated_table(Family::Ip, Vec::new(), Vec::new())
-        });
-        [inet, netdev].into_iter().chain(ip).collect()
+        let mut tables = vec![inet, netdev];
+        if uses_loopback {
+            // Without a route, the kernel drops an IPv4 packet from one of its own addresses. `dup` routes a copy.
+            let copy = [mark(REROUTED_MARK), Stmt::CopyOnward(Key::Daddr4), Stmt::Do(Verdict::Drop)];
+            tables.push(Table {
+                chains: vec![loopback_return(vec![rule([is_mark(UNROUTED_MARK)].into_iter().chain(copy))])],
+                ..self.gated_table(Family::Ip, Vec::new(), Vec::new())
+            });
+        }
+        tables
     }
 
     fn line(&self) -> &DelayLine {
@@ -164,11 +167,13 @@ impl Compiler<'_> {
     fn errors_about_peers(&self, ip: Ip) -> Vec<Vec<Stmt>> {
         let Some(with) = self.scope(ip, ip.daddr()) else { return Vec::new() };
         let protocol = self.fault.proto;
-        let has_protocol = (!protocol.is_every())
-            .then(|| Stmt::Is(sets::quoted_key(ip).swap_remove(1), Order::Eq, protocol.numbers().to_vec()));
         let about = |set: &Set| {
-            let conditions = [is_destination_unreachable(ip), Stmt::In(set.key.clone(), set.name)];
-            conditions.into_iter().chain(has_protocol.clone()).chain(with.clone()).collect()
+            let mut conditions = vec![is_destination_unreachable(ip), Stmt::In(set.key.clone(), set.name)];
+            if !protocol.is_every() {
+                conditions.push(Stmt::Is(sets::quoted_key(ip).swap_remove(1), Order::Eq, protocol.numbers().to_vec()));
+            }
+            conditions.extend(with.clone());
+            conditions
         };
         [sets::QUOTED_HOSTS, sets::QUOTED].into_iter().filter_map(|names| self.set(ip.name(names))).map(about).collect()
     }
@@ -218,11 +223,13 @@ impl Compiler<'_> {
         let forward = |(link, diversion): (&Link, Diversion)| {
             let device = if side == Side::Ingress { Key::Iif } else { Key::Oif };
             let is_link = Stmt::Is(device, Order::Eq, link.device.index.to_ne_bytes().to_vec());
+            let mut stmts = vec![is_link];
             // The kernel would treat a returning frame as addressed to this host.
-            let is_for_host = (side == Side::Ingress && link.kind == LinkKind::Ethernet)
-                .then(|| Stmt::Is(Key::PktType, Order::Ne, vec![FOR_OTHER_HOST]));
-            let actions = [count(way), mark(line.mark(diversion)), Stmt::Forward(tap.clone())];
-            rule([is_link].into_iter().chain(is_for_host).chain(actions))
+            if side == Side::Ingress && link.kind == LinkKind::Ethernet {
+                stmts.push(Stmt::Is(Key::PktType, Order::Ne, vec![FOR_OTHER_HOST]));
+            }
+            stmts.extend([count(way), mark(line.mark(diversion)), Stmt::Forward(tap.clone())]);
+            rule(stmts)
         };
         // Like ARP, neighbour discovery is not delayed. A tagged frame is diverted at the VLAN's own device.
         let is_stopped = Stmt::NotIn(vec![Key::Protocol], RUNNING_SET);

@@ -20,7 +20,10 @@ const FORMAT: &str = "1";
 pub fn marked_kind(comment: &str) -> Option<&str> {
     let mut words = comment.split(' ');
     let is_marked = words.next() == Some(MARKER) && words.next()?.parse::<u32>().is_ok();
-    is_marked.then(|| words.next().unwrap_or_default())
+    if !is_marked {
+        return None;
+    }
+    Some(words.next().unwrap_or_default())
 }
 
 /// An optional value of up to 126 bytes, stored as the comment of an empty chain. Readers ignore fields that they do
@@ -122,10 +125,13 @@ impl Meta {
 
 /// The inverse of [`Meta::kind_suffix`], for the kind of an inbound block.
 fn parse_extent(kind: &str) -> Option<PartitionExtent> {
+    if kind == "dead-host:plain" {
+        return None;
+    }
     let count = |prefix: &str| kind.strip_prefix(prefix)?.parse().ok();
     let local = count("dead-host:shares=").map(PartitionExtent::Local);
     let hosts = count("dead-host:hosts=").map(PartitionExtent::Hosts);
-    (kind != "dead-host:plain").then(|| local.or(hosts).unwrap_or(PartitionExtent::Unknown))
+    Some(local.or(hosts).unwrap_or(PartitionExtent::Unknown))
 }
 
 impl fmt::Display for Meta {

@@ -49,7 +49,8 @@ impl ProgramScope {
     /// Fails for anything but `pid:PID` and `unit:NAME`.
     pub fn parse_running(text: &str) -> Result<Self, String> {
         let is_known = text.starts_with("pid:") || text.starts_with("unit:");
-        match is_known.then(|| text.parse::<PeerSpec>()).transpose()?.map(|peer| peer.host) {
+        let host = if is_known { Some(text.parse::<PeerSpec>()?.host) } else { None };
+        match host {
             Some(Host::Process(pid)) if pid != ProcessId::NONE => Ok(Self::Pid(pid)),
             Some(Host::Unit(unit)) if unit.len() <= MAX_UNIT_BYTES => Ok(Self::Unit(unit)),
             Some(Host::Unit(_)) => Err(format!("the unit name of a scope is limited to {MAX_UNIT_BYTES} bytes")),

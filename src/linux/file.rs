@@ -158,5 +158,8 @@ fn name(kind: FileType) -> &'static str {
 /// The free space for `path`, which need not exist yet. `None` if its file system reports no size, as ramfs does.
 pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
     let disk = path.ancestors().find_map(|directory| statvfs(directory).ok())?;
-    (disk.blocks() > 0).then(|| disk.blocks_available() * disk.fragment_size())
+    if disk.blocks() == 0 {
+        return None;
+    }
+    Some(disk.blocks_available() * disk.fragment_size())
 }

@@ -75,18 +75,24 @@ impl Shape {
 
     /// The options that are set, with the names and values of the command line.
     pub fn options(&self) -> Vec<(&'static str, String)> {
-        let time = |time: Duration| (!time.is_zero()).then(|| time_text(time));
-        let share = |share: Percent| (share != Percent::ZERO).then(|| share.to_string());
-        let options = [
-            ("delay", time(self.delay)),
-            ("delay-jitter", time(self.jitter)),
-            ("rate", self.rate.map(|rate| in_largest_unit(rate, RATE_UNITS))),
-            ("reorder", share(self.reorder)),
-            ("duplicate", share(self.duplicate)),
-            ("corrupt", share(self.corrupt)),
-            ("mtu", self.mtu.map(|mtu| mtu.to_string())),
-        ];
-        options.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+        let mut options = Vec::new();
+        for (name, time) in [("delay", self.delay), ("delay-jitter", self.jitter)] {
+            if !time.is_zero() {
+                options.push((name, time_text(time)));
+            }
+        }
+        if let Some(rate) = self.rate {
+            options.push(("rate", in_largest_unit(rate, RATE_UNITS)));
+        }
+        for (name, share) in [("reorder", self.reorder), ("duplicate", self.duplicate), ("corrupt", self.corrupt)] {
+            if share != Percent::ZERO {
+                options.push((name, share.to_string()));
+            }
+        }
+        if let Some(mtu) = self.mtu {
+            options.push(("mtu", mtu.to_string()));
+        }
+        options
     }
 }
 

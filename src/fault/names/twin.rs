@@ -14,7 +14,11 @@ impl Name {
     pub(crate) fn next_twin(&self) -> Option<Self> {
         let name = self.to_string();
         let (base, number) = split_suffix(&name).unwrap_or((&name, 1));
-        NUMBERS.contains(&(number + 1)).then(|| format!("{base}-{}", number + 1).parse().ok())?
+        let next = number + 1;
+        if !NUMBERS.contains(&next) {
+            return None;
+        }
+        format!("{base}-{next}").parse().ok()
     }
 
     /// Whether a fault of this name and kind is a twin, or the companion of one.

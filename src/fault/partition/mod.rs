@@ -118,9 +118,11 @@ impl Partition {
         let sides: Vec<_> = self.groups().iter().map(|group| group.join(", ")).collect();
         let outside = (0..self.nodes.len()).filter(|node| !self.groups.iter().any(|group| group.contains(node)));
         let outside: Vec<_> = outside.map(|node| self.nodes[node].as_str()).collect();
+        if outside.is_empty() {
+            return format!("sides: {}", sides.join(" | "));
+        }
         let all = if sides.len() == 2 { "both" } else { "all" };
-        let outside = (!outside.is_empty()).then(|| format!("; connected to {all} sides: {}", outside.join(", ")));
-        format!("sides: {}{}", sides.join(" | "), outside.unwrap_or_default())
+        format!("sides: {}; connected to {all} sides: {}", sides.join(" | "), outside.join(", "))
     }
 
     /// The names of all nodes.

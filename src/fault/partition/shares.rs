@@ -157,7 +157,9 @@ impl NodeFacts {
 /// Returns one share per namespace, the empty ones last.
 pub(crate) fn plan_shares(partition: &Partition, nodes: &[NodeFacts]) -> Result<Vec<Share>, String> {
     let planner = Planner { cuts: partition.cuts(), nodes };
-    nodes.iter().filter(|node| planner.is_blocked(node)).try_for_each(NodeFacts::verify_declared)?;
+    for node in nodes.iter().filter(|node| planner.is_blocked(node)) {
+        node.verify_declared()?;
+    }
     let mut shares: Vec<_> = planner.between_processes().into_iter().collect();
     let separates_processes = !shares.is_empty();
 

@@ -83,7 +83,10 @@ fn split_scheme(text: &str) -> Option<(&str, &str)> {
         Some((api, nested)) if ["jdbc", "r2dbc"].contains(&&*api.to_ascii_lowercase()) => nested.split(':').next()?,
         Some(_) => return None,
     };
-    scheme.starts_with(|c: char| c.is_ascii_alphabetic()).then_some((scheme, rest))
+    if !scheme.starts_with(|c: char| c.is_ascii_alphabetic()) {
+        return None;
+    }
+    Some((scheme, rest))
 }
 
 /// Whether the text after a comma starts a new entry even if an `@` follows. Unit names can contain `@`.
@@ -130,7 +133,8 @@ fn words_may_hide_peer(text: &str) -> bool {
 /// Splits `KEY=VALUE`. A key may contain spaces.
 fn split_setting(text: &str) -> Option<(&str, &str)> {
     let (key, value) = text.split_once('=')?;
-    key.chars().all(|c| c.is_ascii_alphanumeric() || "-_. ".contains(c)).then_some((key, value))
+    let is_key = key.chars().all(|c| c.is_ascii_alphanumeric() || "-_. ".contains(c));
+    is_key.then_some((key, value))
 }
 
 /// Detects `a,user@b` and `user:password@a:1,user:password@b:2`, where the last `@` would hide the first host. The

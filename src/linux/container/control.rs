@@ -80,8 +80,10 @@ fn start(container: &Details) -> Result<()> {
     launch(container, &["start"])?;
     let running = container.engine.list(&[])?.map_err(anyhow::Error::msg)?;
     let is_owner = |owner: &str| owner == container.id || owner == container.name();
-    let mut stranded = running.iter().filter(|other| other.network_owner().is_some_and(is_owner));
-    stranded.try_for_each(|other| launch(other, &["restart", "-t", "1"]))
+    for stranded in running.iter().filter(|other| other.network_owner().is_some_and(is_owner)) {
+        launch(stranded, &["restart", "-t", "1"])?;
+    }
+    Ok(())
 }
 
 fn has_started_since(old: &Details, now: &Details) -> bool {

@@ -39,7 +39,10 @@ impl Forwarders {
                 _ => {}
             }
         }
-        (found.has_rootlessport || !found.pastas.is_empty()).then_some(found)
+        if !found.has_rootlessport && found.pastas.is_empty() {
+            return None;
+        }
+        Some(found)
     }
 
     /// Selects the forwarder of the namespace, given its containers.

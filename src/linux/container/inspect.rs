@@ -232,7 +232,9 @@ impl Listing {
                     Err(hung @ ToolError::TimedOut(_)) => return Err(hung).context("cannot list containers"),
                     listed => listed.unwrap_or_else(|error| Err(format!("{program}: {error}"))),
                 };
-                listing.engines.extend(user.is_none().then_some(program));
+                if user.is_none() {
+                    listing.engines.push(program);
+                }
                 match (listed, &user) {
                     // `docker` may be Podman under another name.
                     (Ok(found), _) => {

@@ -155,7 +155,9 @@ impl Found {
                 }
                 Err(error) => return Err(error).with_context(|| format!("cannot run {engine}")),
             };
-            self.engines.extend(user.is_none().then_some(program));
+            if user.is_none() {
+                self.engines.push(program);
+            }
             let answer = String::from_utf8_lossy(&output.stdout);
             match parse_inspect(&answer) {
                 // `docker` may be Podman under another name, or may use Podman's socket.

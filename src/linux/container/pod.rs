@@ -149,6 +149,9 @@ fn read(pid_file: &Path) -> Option<(String, (bool, ProcessId))> {
     // Another process may have reused the PID, but it would have another root directory.
     let id = |path: &Path| fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino()));
     let is_its = id(&root)? == id(Path::new(&format!("/proc/{pid}/root/")))?;
+    if !is_its {
+        return None;
+    }
     let Annotations { namespace, name, kind } = annotations;
-    is_its.then(|| (format!("{namespace}/{name}"), (kind != "sandbox", pid)))
+    Some((format!("{namespace}/{name}"), (kind != "sandbox", pid)))
 }

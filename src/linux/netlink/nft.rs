@@ -237,7 +237,8 @@ impl Nft {
             if let Err(errno) = status {
                 refusals.push(Refused { errno, what: sent.meaning(sequence).into() });
             }
-            (sequence == sent.last || (status.is_err() && sequence == 0)).then_some(())
+            let is_last = sequence == sent.last || (status.is_err() && sequence == 0);
+            is_last.then_some(())
         };
         self.socket.receive_until(None, record).map_err(Unanswered)?;
         Ok(refusals)

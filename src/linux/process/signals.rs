@@ -100,7 +100,9 @@ impl Signals {
     /// Blocks forever, calling `on_signal` for each signal.
     pub(crate) fn each(mut self, mut on_signal: impl FnMut(&Origin)) {
         while self.sleep(None) {
-            self.drain().iter().for_each(&mut on_signal);
+            for origin in self.drain() {
+                on_signal(&origin);
+            }
         }
     }
 

@@ -40,7 +40,7 @@ impl Users {
             None
         } else {
             let members: Vec<_> = processes.in_netns(ns.id().ok()?).into_iter().filter(has_id).collect();
-            process::are_one_program(pids, &members, has_sockets).then_some(members)
+            if process::are_one_program(pids, &members, has_sockets) { Some(members) } else { None }
         };
         Some(Self { ids, ids_in_rules, include_caller, exclusive_to })
     }

@@ -207,7 +207,10 @@ impl Source for Description {
     }
 
     fn sysctl(&self, key: &str) -> Result<Option<String>> {
-        Ok((key == "ipv4/ip_forward").then(|| u8::from(self.forwards).to_string()))
+        if key != "ipv4/ip_forward" {
+            return Ok(None);
+        }
+        Ok(Some(u8::from(self.forwards).to_string()))
     }
 
     fn multicast_groups(&self) -> Result<BTreeSet<IpAddr>> {

@@ -111,7 +111,8 @@ impl Pinger {
             (*packet.get(8)?, packet.get(usize::from(packet[0] & 0xf) * 4..)?)
         };
         let reply = if self.v6 { icmpv6::TYPE_ECHO_REPLY } else { icmpv4::TYPE_ECHO_REPLY };
-        (icmp.first() == Some(&reply) && icmp.get(4..6) == Some(&id().to_be_bytes())).then_some(ttl)
+        let is_reply = icmp.first() == Some(&reply) && icmp.get(4..6) == Some(&id().to_be_bytes());
+        is_reply.then_some(ttl)
     }
 }
 

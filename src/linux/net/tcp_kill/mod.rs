@@ -174,11 +174,18 @@ impl<'a> Driver<'a> {
     fn run(mut self, deadline: Instant) -> Result<Vec<(Ending, CloseResult)>> {
         let served = self.serve(deadline);
         // Even after an error, the peers of closed connections must be reset.
-        let settled = (0..self.killers.len()).try_for_each(|index| self.update(index, ConnectionKiller::give_up));
+        let settled = self.give_up();
         served?;
         settled?;
 
         Ok(self.killers.iter().map(|killer| (*killer.ending(), killer.outcome())).collect())
+    }
+
+    fn give_up(&mut self) -> Result<()> {
+        for index in 0..self.killers.len() {
+            self.update(index, ConnectionKiller::give_up)?;
+        }
+        Ok(())
     }
 
     fn serve(&mut self, deadline: Instant) -> Result<()> {
@@ -225,6 +232,9 @@ impl<'a> Driver<'a> {
             self.timers.insert((next_due, index));
         }
 
-        packets.iter().try_for_each(|packet| self.wire.send(packet, killer.ending()))
+        for packet in &packets {
+            self.wire.send(packet, killer.ending())?;
+        }
+        Ok(())
     }
 }

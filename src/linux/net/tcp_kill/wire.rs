@@ -51,9 +51,9 @@ impl<'a> Wire<'a> {
         let raw = |domain| raw(domain).with_context(|| cannot("open a raw socket"));
         Ok(Self {
             capture: capture(endings).with_context(|| cannot("capture packets"))?,
-            v4: any(true).then(|| raw(Domain::IPV4)).transpose()?,
-            v6: any(false).then(|| raw(Domain::IPV6)).transpose()?,
-            frames: (!hops.is_empty()).then(|| raw(Domain::PACKET)).transpose()?,
+            v4: if any(true) { Some(raw(Domain::IPV4)?) } else { None },
+            v6: if any(false) { Some(raw(Domain::IPV6)?) } else { None },
+            frames: if hops.is_empty() { None } else { Some(raw(Domain::PACKET)?) },
             hops,
         })
     }
@@ -118,7 +118,7 @@ impl<'a> Wire<'a> {
 
 fn raw(domain: Domain) -> io::Result<Socket> {
     // With these protocols, the caller writes the headers and the socket receives nothing.
-    let protocol = (domain != Domain::PACKET).then(|| Protocol::from(libc::IPPROTO_RAW));
+    let protocol = if domain == Domain::PACKET { None } else { Some(Protocol::from(libc::IPPROTO_RAW)) };
     let socket = Socket::new(domain, Type::RAW, protocol)?;
     send_as_forged(&socket)?;
     socket.set_nonblocking(true)?;

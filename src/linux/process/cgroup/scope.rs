@@ -152,7 +152,9 @@ impl LockedCgroup {
                 break;
             }
             for pid in remaining {
-                is_outermost.then(|| socket_tags::remove(pid));
+                if is_outermost {
+                    socket_tags::remove(pid);
+                }
                 if let Err(error) = move_process(pid, &parent) {
                     log::debug!("process {pid} stays in the cgroup {}: {error}", self.cgroup.name());
                 }

@@ -83,7 +83,9 @@ pub(crate) fn start_server(server: &NetNs, count: usize) -> Result<(Child, Vec<T
         sockets.push(OwnedFd::from(listener.accept()?.0));
     }
     sockets.push(listener.into());
-    sockets.iter().try_for_each(|socket| SockRef::from(socket).set_cloexec(false))?;
+    for socket in &sockets {
+        SockRef::from(socket).set_cloexec(false)?;
+    }
     let victim = server.run(|| Command::new("sleep").arg("60").spawn())??;
     sleep(STARTUP);
     Ok((victim, clients))

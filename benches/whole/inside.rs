@@ -64,7 +64,9 @@ fn writing(rules: &Ruleset, lo: u32) -> Finalized {
 
 fn deleting(rules: &Ruleset, lo: u32) -> Finalized {
     let mut batch = Builder::new(lo);
-    rules.tables.iter().for_each(|table| batch.delete_table(table.family, &table.name));
+    for table in &rules.tables {
+        batch.delete_table(table.family, &table.name);
+    }
     batch.finalize()
 }
 

@@ -75,7 +75,9 @@ fn compare(count: usize, goal: f64, rounds: usize) -> Result<Vec<Row>> {
     let mut turns: Vec<Turn> = vec![Box::new(|| by_playdead(&nodes)), Box::new(|| in_a_loop(&namespaces, &file_of))];
     let contest = Contest::hold(rounds, &mut turns)?;
     drop(turns);
-    [&nodes.file, &first, &second].into_iter().try_for_each(std::fs::remove_file)?;
+    for file in [&nodes.file, &first, &second] {
+        std::fs::remove_file(file)?;
+    }
     let row = |what: &str, figure, beside: &str| {
         let each = format!("{beside} in each");
         Row::of(&contest, &format!("{count} namespaces, {what}"), figure, 0, (&each, 1))

@@ -61,9 +61,9 @@ impl Form {
     fn by_nft(self, count: u32) -> String {
         let (kind, [from, to]) = self.set();
         let mut text = format!("table inet cut {{\n  set dead {{ {kind} elements = {{ ");
-        (0..count).for_each(|number| {
+        for number in 0..count {
             let _ = write!(text, "{}, ", self.peer(number).1);
-        });
+        }
         let _ = write!(
             text,
             "}} }}
@@ -134,7 +134,9 @@ fn compare(form: Form, count: u32, rounds: usize) -> Result<Vec<Row>> {
     ];
     let contest = Contest::hold(rounds, &mut turns)?;
     drop(turns);
-    [file, list].iter().try_for_each(std::fs::remove_file)?;
+    for path in [file, list] {
+        std::fs::remove_file(path)?;
+    }
     let what = format!("{count} {}", form.name());
     let row = |verb: &str, figure, beside| Row::of(&contest, &format!("{what}, {verb}"), figure, 0, beside);
     let both = ("nft -f, nft delete table", 1);

@@ -19,7 +19,9 @@ impl Places {
             places.0.push(name);
         }
         let up: Vec<_> = places.0.iter().map(|name| format!("-n {name} link set lo up")).collect();
-        up.iter().try_for_each(|line| ip(line))?;
+        for line in &up {
+            ip(line)?;
+        }
         Ok(places)
     }
 

@@ -70,7 +70,9 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
             &|| partition_spread(&places, |name| format!("netns = \"{name}\"")),
         )?,
     ];
-    [nodes, scenario, long].iter().try_for_each(std::fs::remove_file)?;
+    for file in [nodes, scenario, long] {
+        std::fs::remove_file(file)?;
+    }
     Ok(rows)
 }
 

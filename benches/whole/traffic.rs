@@ -80,10 +80,11 @@ impl Pair {
         })?;
         let mut part = vec![0; PART];
         let mib = time(MIB, || {
-            (0..(1 << 20) / PART).try_for_each(|_| {
+            for _ in 0..(1 << 20) / PART {
                 client.write_all(&part)?;
-                server.read_exact(&mut part)
-            })
+                server.read_exact(&mut part)?;
+            }
+            Ok(())
         })?;
         Ok(vec![trip, bare_trip, mib])
     }
@@ -114,7 +115,9 @@ impl Pair {
 /// Microseconds that each of so many times took.
 fn time(times: u32, mut act: impl FnMut() -> io::Result<()>) -> Result<f64> {
     let start = Instant::now();
-    (0..times).try_for_each(|_| act())?;
+    for _ in 0..times {
+        act()?;
+    }
     Ok(start.elapsed().as_secs_f64() * 1e6 / f64::from(times))
 }
 
@@ -127,7 +130,9 @@ static PROCESSORS: LazyLock<Vec<usize>> = LazyLock::new(|| {
 /// Lets this thread run on these.
 fn allow(processors: &[usize]) -> Result<()> {
     let mut set = CpuSet::new();
-    processors.iter().try_for_each(|number| set.set(*number))?;
+    for number in processors {
+        set.set(*number)?;
+    }
     Ok(sched_setaffinity(Pid::from_raw(0), &set)?)
 }
 

@@ -122,7 +122,9 @@ impl Change {
     }
 
     fn begin(&self) {
-        self.before.iter().for_each(|line| drop(self.places.done(line)));
+        for line in &self.before {
+            drop(self.places.done(line));
+        }
     }
 
     /// All places alike, or, where a kill came between them, each as it may be.
@@ -142,7 +144,7 @@ impl Change {
 impl Subject for Change {
     fn prepare(&mut self) -> Vec<OsString> {
         self.begin();
-        self.connection = self.ends_connection.then(|| Connection::open(&self.places.names[0]));
+        self.connection = if self.ends_connection { Some(Connection::open(&self.places.names[0])) } else { None };
         self.places.command(&self.line)
     }
 

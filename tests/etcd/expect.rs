@@ -43,7 +43,9 @@ fn words(lab: &Lab, fault: &str) -> Vec<String> {
     let program = program();
     let mut words = vec![program.to_owned()];
     words.extend(testkit::cli::line_with(&format!("--node {}/agent", lab.name), fault).split(' ').map(Into::into));
-    words.extend(fault.ends_with("--then").then(|| format!("{program} lab kill {}/etcd1", lab.name)));
+    if fault.ends_with("--then") {
+        words.push(format!("{program} lab kill {}/etcd1", lab.name));
+    }
     words
 }
 

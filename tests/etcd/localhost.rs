@@ -29,7 +29,7 @@ impl Member {
         let mut shell = Command::new("sh");
         shell.args(["-c", &script]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let mut child = spawn_server(&mut shell);
-        let service = is_service.then(|| Service::of(child.id()));
+        let service = if is_service { Some(Service::of(child.id())) } else { None };
         child.stdin.take().unwrap().write_all(b"go\n").unwrap();
         Self(child, service)
     }

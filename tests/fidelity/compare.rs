@@ -44,8 +44,11 @@ pub(crate) fn compare(real: &Seen, simulated: &Seen) -> Difference {
 }
 
 fn differ(what: &str, real: &str, simulated: &str) -> Option<String> {
+    if real == simulated {
+        return None;
+    }
     let or_nothing = |text: &str| if text.is_empty() { "nothing".to_owned() } else { text.to_owned() };
-    (real != simulated).then(|| format!("{what}: {} instead of {}", or_nothing(simulated), or_nothing(real)))
+    Some(format!("{what}: {} instead of {}", or_nothing(simulated), or_nothing(real)))
 }
 
 type Timed = [(f64, String)];

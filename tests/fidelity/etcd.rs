@@ -53,7 +53,13 @@ impl Watch {
             etcdctl(rig, At::Client, target, &words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let (sender, events) = channel();
-        thread::spawn(move || lines.map_while(Result::ok).try_for_each(|_| sender.send(())));
+        thread::spawn(move || {
+            for _ in lines.map_while(Result::ok) {
+                if sender.send(()).is_err() {
+                    break;
+                }
+            }
+        });
         eventually("etcd's watch tells of a change", || {
             let put = etcdctl(rig, At::Client, target, &["put", "key", "value"]).output().unwrap();
             put.status.success() && events.recv_timeout(Duration::from_millis(300)).is_ok()

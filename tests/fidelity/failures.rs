@@ -71,9 +71,14 @@ impl Failure {
     }
 
     pub(crate) fn checks(&self) -> impl Iterator<Item = Check> {
-        let bystanders = self.host.into_iter().flat_map(|_| Bystander::UNSCOPED);
-        let bystanders = bystanders.chain(self.is_scoped.then_some(Bystander::Client));
-        self.probes.iter().copied().map(Check::Probe).chain(bystanders.map(Check::Bystander))
+        let mut checks: Vec<_> = self.probes.iter().copied().map(Check::Probe).collect();
+        if self.host.is_some() {
+            checks.extend(Bystander::UNSCOPED.map(Check::Bystander));
+        }
+        if self.is_scoped {
+            checks.push(Check::Bystander(Bystander::Client));
+        }
+        checks.into_iter()
     }
 
     pub(crate) fn needs_etcd(&self) -> bool {
@@ -135,7 +140,9 @@ fn kill(rig: &mut Rig) {
 }
 
 fn stop(rig: &mut Rig) {
-    rig.processes().for_each(crate::peer::Process::stop);
+    for process in rig.processes() {
+        process.stop();
+    }
 }
 
 /// A neighbour is given up after three seconds, and so must not be the connect.

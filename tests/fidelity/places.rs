@@ -201,7 +201,9 @@ impl Rig {
         };
         rig.start(failure.needs_etcd());
         rig.bystanders = failure.host.map(|_| Bystanders::start(&rig));
-        rig.clients = failure.is_scoped.then(|| Clients::start(&rig));
+        if failure.is_scoped {
+            rig.clients = Some(Clients::start(&rig));
+        }
         rig
     }
 

@@ -223,7 +223,7 @@ fn from_observation(seen: &Observation, complete_ms: f64) -> Seen {
             Outcome::Untried { why } => format!("not tried: {why}"),
             other => other.to_string(),
         },
-        took_ms: (!untimed).then(|| (seen.took_ms - from).max(0.0)),
+        took_ms: if untimed { None } else { Some((seen.took_ms - from).max(0.0)) },
         errors,
         steps: seen.steps.iter().map(|step| ((step.at_ms - origin).max(0.0), step_name(&step.what))).collect(),
         kernel: seen.tcp.as_ref().map(|tcp| {

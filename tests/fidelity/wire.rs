@@ -319,7 +319,10 @@ impl Flow {
         }
         self.next = self.next.max(number.wrapping_add(length));
         let first = *self.first_sent.entry(number).or_insert(time);
-        (first != time).then(|| (since(time, first), format!("again seq {number}")))
+        if first == time {
+            return None;
+        }
+        Some((since(time, first), format!("again seq {number}")))
     }
 
     /// The client has ended it, which is no part of the failure.

@@ -5,7 +5,9 @@ struct Namespaces(Vec<String>);
 
 impl Drop for Namespaces {
     fn drop(&mut self) {
-        self.0.iter().for_each(|name| ip(&format!("netns delete {name}")));
+        for name in &self.0 {
+            ip(&format!("netns delete {name}"));
+        }
     }
 }
 

@@ -53,7 +53,9 @@ impl Rig {
     }
 
     fn wait_until_served(&self) {
-        self.clients.iter().for_each(|(ns, at)| wait_until_served(ns, *at));
+        for (ns, at) in &self.clients {
+            wait_until_served(ns, *at);
+        }
     }
 
     /// Starts the page's sidecar with more options for `docker run`.
@@ -72,7 +74,9 @@ impl Rig {
         let mut watches = self.clients.each_ref().map(|(ns, at)| Watch::open(ns, &[*at], &options).unwrap());
         self.wait_until_served();
         event();
-        watches.iter_mut().for_each(Watch::event);
+        for watch in &mut watches {
+            watch.event();
+        }
         concurrently(watches, |watch| watch.finish().unwrap())
     }
 

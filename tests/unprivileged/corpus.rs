@@ -34,7 +34,11 @@ fn mutate(inputs: &[Vec<u8>], entry: fn(&[u8])) -> u64 {
                 0 => input.truncate(at.max(1)),
                 1 => drop(input.splice(at..end, piece.iter().copied())),
                 2 => input.insert(at, fastrand::u8(..)),
-                _ => input[at..end].iter_mut().take(2).for_each(|byte| *byte ^= 1 << fastrand::u8(..8)),
+                _ => {
+                    for byte in input[at..end].iter_mut().take(2) {
+                        *byte ^= 1 << fastrand::u8(..8);
+                    }
+                }
             }
         }
         entry(&input);

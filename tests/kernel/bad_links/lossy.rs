@@ -83,7 +83,9 @@ fn lost_ports(at: At, seed: u32) -> BTreeSet<u16> {
     let ask = |port: u16| {
         let socket = segment.client().run(|| UdpSocket::bind(("10.99.0.1", port))).unwrap().unwrap();
         socket.connect(at_port(OTHER_PORT)[0]).unwrap();
-        (0..5).for_each(|_| assert_eq!(socket.send(b"?").unwrap(), 1));
+        for _ in 0..5 {
+            assert_eq!(socket.send(b"?").unwrap(), 1);
+        }
         socket.set_nonblocking(true).unwrap();
         socket
     };

@@ -51,9 +51,9 @@ fn foreign_tables_are_byte_for_byte_what_they_were_and_do_not_blunt_a_fault() {
                     let (seen, fault) = segment.watch_fault(timeout, at, &fault);
                     assert_only(expect, &seen);
                     let during = segment.listed(at);
-                    before
-                        .split("\ntable ")
-                        .for_each(|table| assert!(during.contains(table.trim()), "{table}\n{during}"));
+                    for table in before.split("\ntable ") {
+                        assert!(during.contains(table.trim()), "{table}\n{during}");
+                    }
                     fault.heal().unwrap();
                     assert_eq!(segment.listed(at), before, "{expect} at {at:?}");
                 }

@@ -209,7 +209,9 @@ impl Many {
 
 impl Drop for Many {
     fn drop(&mut self) {
-        self.0.iter().for_each(|name| drop(NetNs::delete(name)));
+        for name in &self.0 {
+            drop(NetNs::delete(name));
+        }
     }
 }
 

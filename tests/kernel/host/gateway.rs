@@ -35,7 +35,9 @@ fn a_dead_gateway_forwards_nothing_in_either_direction() {
             let notes = injected.notes().concat();
             assert!(notes.contains(if at == At::Client { "is a gateway" } else { "stops forwarding" }), "{notes}");
             injected.heal().unwrap();
-            flows.iter().for_each(Flow::wait_until_it_works);
+            for flow in &flows {
+                flow.wait_until_it_works();
+            }
         }
     }
     ip(&["-n", &segment.name(At::Switch), "link", "set", "r", "nomaster"]);

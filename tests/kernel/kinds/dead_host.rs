@@ -29,7 +29,9 @@ fn a_stream_stops_within_a_round_trip_and_after_heal_a_connect_succeeds_at_once(
                 assert!(tcp::drain(stream).0 > 0, "{at:?}: earlier data is still readable");
             }
         });
-        streams.iter_mut().for_each(tcp::assert_no_reply);
+        for stream in &mut streams {
+            tcp::assert_no_reply(stream);
+        }
         segment.heal_fault(at, fault);
         for target in targets() {
             without_retransmits(&segment.client(), || segment.connect(target));

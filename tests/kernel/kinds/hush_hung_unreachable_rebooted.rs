@@ -80,7 +80,8 @@ fn a_hung_process_takes_no_more_connections_than_wait_for_accept() {
         let listener: TcpListener = segment.netns(At::Peer).run(|| listen(BUSY, 1)).unwrap().into();
         thread::spawn(move || listener.incoming().collect::<Vec<_>>());
         // On the peer the socket is asked.
-        let hung = Kind::HungProcess((at != At::Peer).then_some(1));
+        let backlog = (at != At::Peer).then_some(1);
+        let hung = Kind::HungProcess(backlog);
         let _fault = segment.inject(at, &port_fault(BUSY, |peer| Fault::new(hung, peer)));
         for target in at_port(BUSY) {
             let _queued = connect_one_by_one(segment, target, 2);
@@ -445,7 +446,9 @@ fn a_hung_process_that_goes_on_answers_at_once() {
             stream.write_all(b"ask").unwrap();
         }
         // For these the process has closed its side, too, once it has answered.
-        streams[..2].iter().for_each(|stream| stream.shutdown(Shutdown::Write).unwrap());
+        for stream in &streams[..2] {
+            stream.shutdown(Shutdown::Write).unwrap();
+        }
         // After the fourth retransmit, the next one is more than 3 s away.
         for stream in &streams {
             eventually("the peer has backed off", || peer_statistic(segment, stream, "backoff") >= 4);

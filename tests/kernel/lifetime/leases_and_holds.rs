@@ -73,7 +73,10 @@ impl Alone {
             let before = matched_packets(&netns);
             self.sender.send(b"?").expect("the sender sees no error");
             let was_counted = matched_packets(&netns) > before;
-            if has_arrived() { Some(false) } else { was_counted.then_some(true) }
+            if has_arrived() {
+                return Some(false);
+            }
+            was_counted.then_some(true)
         })
     }
 
@@ -411,7 +414,9 @@ fn an_answer_that_is_lost_is_not_taken_for_a_failure() {
         let mut command = tool("strace");
         // strace counts calls per thread, so only the main thread, which commits, is traced.
         command.args(["-qq", "-e", "trace=sendto,recvfrom"]);
-        command.args((!inject.is_empty()).then(|| format!("--inject={inject}")));
+        if !inject.is_empty() {
+            command.arg(format!("--inject={inject}"));
+        }
         command.args([program(), "dead-host", "--netns", &alone.name, PEER]);
         command.env_remove("SUDO_UID").output().unwrap()
     };

@@ -179,9 +179,14 @@ fn check(link: &Link, command: &str) {
     if command == "iptables -F" || command == "playdead heal" {
         link.run("iptables -A OUTPUT -p tcp --dport 80 -j REJECT; playdead dead-host db:5432 --no-require-hits");
         link.run(command);
-        let is_heal = command == "playdead heal";
-        link.assert_connect(OTHER_PORT, is_heal.then_some(ConnectionRefused));
-        return link.assert_connect(PORT, (!is_heal).then_some(TimedOut));
+        if command == "playdead heal" {
+            link.assert_connect(OTHER_PORT, Some(ConnectionRefused));
+            link.assert_connect(PORT, None);
+        } else {
+            link.assert_connect(OTHER_PORT, None);
+            link.assert_connect(PORT, Some(TimedOut));
+        }
+        return;
     }
     let _holder = link.inject(command);
     match command.split_once(' ').unwrap() {

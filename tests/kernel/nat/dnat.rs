@@ -57,7 +57,11 @@ impl Published {
         let ns = self.netns("inside");
         for address in INSIDE {
             let listener = ns.run(|| TcpListener::bind(address)).unwrap().unwrap();
-            std::thread::spawn(move || listener.incoming().flatten().for_each(answer));
+            std::thread::spawn(move || {
+                for stream in listener.incoming().flatten() {
+                    answer(stream);
+                }
+            });
         }
     }
 

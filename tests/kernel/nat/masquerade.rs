@@ -63,9 +63,13 @@ fn with_matches_the_client_before_it_is_masqueraded() {
         for (index, flow) in cut.iter().enumerate() {
             assert_eq!(flow.delivers(), [false; 2], "flow {index} of host {number}");
         }
-        spared.iter().for_each(Flow::wait_until_it_works);
+        for flow in &spared {
+            flow.wait_until_it_works();
+        }
         fault.heal().unwrap();
-        cut.iter().for_each(Flow::wait_until_it_works);
+        for flow in &cut {
+            flow.wait_until_it_works();
+        }
     }
 }
 
@@ -92,7 +96,9 @@ fn loss_applies_to_both_directions_of_masqueraded_traffic() {
             assert_eq!(flow.delivers(), [false; 2], "flow {index} under {fault:?}");
         }
         injected.heal().unwrap();
-        all.as_flattened().iter().for_each(Flow::wait_until_it_works);
+        for flow in all.as_flattened() {
+            flow.wait_until_it_works();
+        }
     }
 }
 

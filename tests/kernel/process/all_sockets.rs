@@ -45,7 +45,7 @@ fn connections_that_a_dead_process_opened_end_as_by_kill_9_and_it_opens_no_new_o
     for (at, is_service) in [(At::Client, false), (At::Peer, false), (At::Peer, true), (At::Switch, false)] {
         let segment = Segment::new();
         let mut server = segment.serve();
-        let _service = is_service.then(|| Service::of(server.pid()));
+        let _service = if is_service { Some(Service::of(server.pid())) } else { None };
         for member in members() {
             let mut client = opened_by_peer(&segment, &mut server, member);
             let fault = segment.inject(at, &port_fault(PORT, Fault::dead_process));
@@ -135,7 +135,7 @@ fn a_slow_reader_gets_all_that_a_dead_process_had_written() {
     let read = |is_killed: bool, is_service: bool, target: SocketAddr| {
         let segment = Segment::new();
         let mut server = segment.serve();
-        let _service = is_service.then(|| Service::of(server.pid()));
+        let _service = if is_service { Some(Service::of(server.pid())) } else { None };
         let mut client = segment.connect(target);
         client.set_read_timeout(Some(DEADLINE)).unwrap();
         client.write_all(b"MEGABYTE").unwrap();
@@ -245,7 +245,7 @@ fn a_dead_process_connects_to_no_other_service_either() {
     let connect = format!("connect {elsewhere}");
     let dead = port_fault(PORT, Fault::dead_process);
     for (at, is_service) in [(At::Client, false), (At::Switch, false), (At::Peer, false), (At::Peer, true)] {
-        let _service = is_service.then(|| Service::of(server.pid()));
+        let _service = if is_service { Some(Service::of(server.pid())) } else { None };
         assert_eq!(server.tell(&connect), "Ok(0)");
         let (mut client, _) = listener.accept().unwrap();
         let fault = segment.inject(at, &dead);
@@ -368,7 +368,7 @@ fn connections_that_a_hung_process_opened_are_silent_and_live_again() {
     for ((at, is_service), port) in places.into_iter().flat_map(|place| [(place, PORT), (place, 7000)]) {
         let segment = Segment::new();
         let mut server = segment.serve();
-        let _service = is_service.then(|| Service::of(server.pid()));
+        let _service = if is_service { Some(Service::of(server.pid())) } else { None };
         let member = SocketAddr::new(members()[0].ip(), port);
         let mut client = opened_by_peer(&segment, &mut server, member);
         let fault = segment.inject(at, &port_fault(PORT, Fault::hung_process));

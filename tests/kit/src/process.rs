@@ -42,7 +42,10 @@ impl Background {
         let state = |entry: fs::DirEntry| {
             let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
             let fields: Vec<_> = stat.rsplit_once(") ")?.1.split(' ').collect();
-            (fields[2] == group && fields[0] != "Z").then(|| fields[0].to_owned())
+            if fields[2] != group || fields[0] == "Z" {
+                return None;
+            }
+            Some(fields[0].to_owned())
         };
         fs::read_dir("/proc").unwrap().flatten().filter_map(state).collect()
     }

@@ -138,7 +138,9 @@ fn run(place: Place, cycles: u32) -> Tally {
         all_done.store(true, Ordering::Relaxed);
         let (heard, told) = heard.join().unwrap();
         assert!(told.is_empty(), "{place}: the peer's process was told: {told:?}");
-        subjects.iter_mut().zip(heard).for_each(|(flow, heard)| flow.heard = heard);
+        for (flow, heard) in subjects.iter_mut().zip(heard) {
+            flow.heard = heard;
+        }
         tally.judge_flows(&subjects, timeline);
         tally.judge_bystander_flows(&bystanders, timeline);
         tally.judge_events(&joined(looks_there).concat(), timeline);

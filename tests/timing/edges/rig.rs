@@ -30,7 +30,9 @@ impl Rig {
             rig.segment.ping_until_answered(&["-n"], target);
         }
         // The entry of a dead host would fail after a few seconds, and senders would get an errno.
-        rig.names().iter().for_each(|name| freeze_neighbours(name));
+        for name in rig.names() {
+            freeze_neighbours(&name);
+        }
         rig.segment.unlimited_errors();
         rig
     }

@@ -266,7 +266,9 @@ impl Segment {
 
     /// Calls [`freeze_neighbours`] for all namespaces.
     pub fn freeze_neighbours(&self) {
-        self.names().iter().for_each(|name| freeze_neighbours(name));
+        for name in self.names() {
+            freeze_neighbours(&name);
+        }
     }
 
     pub fn forget_neighbours(&self) {

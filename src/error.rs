@@ -7,11 +7,11 @@ use anyhow::{Error, Result};
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
-/// Invalid usage: exit code 2.
+/// Invalid usage: `Exit::Usage`.
 #[derive(Debug, Display)]
 pub struct Usage(pub String);
 
-/// Privileges or kernel support are missing: exit code 4. The text says which, and how to fix it.
+/// Privileges or kernel support are missing: `Exit::Missing`. The text says which, and how to fix it.
 ///
 /// The advice to use sudo is kept apart from the problem, because the entry point knows better how to get privileges.
 #[derive(Debug, Clone, Display, Serialize, Deserialize)]
@@ -88,7 +88,7 @@ impl From<&Error> for Missing {
     }
 }
 
-/// A container, pod, process or named namespace is known not to be running: exit code 1.
+/// A container, pod, process or named namespace is known not to be running: `Exit::Failure`.
 #[derive(Debug, Clone, Display)]
 #[display("{text}")]
 pub struct NotRunning {
@@ -119,12 +119,65 @@ pub fn is_of<E: std::error::Error + 'static>(error: &Error) -> bool {
     error.chain().any(<dyn std::error::Error>::is::<E>)
 }
 
-/// Returns the exit code for the error.
-pub fn exit_code(error: &Error) -> u8 {
-    match () {
-        () if is_of::<Usage>(error) => 2,
-        () if is_of::<Missing>(error) => 4,
-        () => 1,
+/// How playdead exits. Sessions send it as its number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "u8", into = "u8")]
+pub(crate) enum Exit {
+    Success,
+    /// An error, or an inconclusive probe.
+    Failure,
+    Usage,
+    /// An expectation was not met, or a fault had no hits or ended early.
+    Unmet,
+    /// Privileges or kernel support are missing.
+    Missing,
+    /// As a stand-in for Docker or Podman, playdead could not start a container.
+    EngineFailure,
+    /// The status of a command or of another playdead, as from [`shell_code`]. It may have the number of any other
+    /// variant, so compare by [`Self::code`] where one can occur.
+    PassedOn(u8),
+}
+
+impl Exit {
+    pub(crate) fn code(self) -> u8 {
+        match self {
+            Self::Success => 0,
+            Self::Failure => 1,
+            Self::Usage => 2,
+            Self::Unmet => 3,
+            Self::Missing => 4,
+            Self::EngineFailure => 125,
+            Self::PassedOn(code) => code,
+        }
+    }
+
+    pub(crate) fn of_error(error: &Error) -> Self {
+        if is_of::<Usage>(error) {
+            Self::Usage
+        } else if is_of::<Missing>(error) {
+            Self::Missing
+        } else {
+            Self::Failure
+        }
+    }
+
+    /// Ends the process from any thread, without running destructors.
+    pub(crate) fn now(self) -> ! {
+        std::process::exit(self.code().into())
+    }
+}
+
+/// Reads the exit code of another playdead.
+impl From<u8> for Exit {
+    fn from(code: u8) -> Self {
+        let own = [Self::Success, Self::Failure, Self::Usage, Self::Unmet, Self::Missing, Self::EngineFailure];
+        own.into_iter().find(|exit| exit.code() == code).unwrap_or(Self::PassedOn(code))
+    }
+}
+
+impl From<Exit> for u8 {
+    fn from(exit: Exit) -> Self {
+        exit.code()
     }
 }
 
@@ -177,8 +230,7 @@ pub(crate) struct NameTaken(pub(crate) String);
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ErrorReport {
     error: String,
-    /// The exit code.
-    code: u8,
+    code: Exit,
     /// Set for [`NameTaken`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     taken_name: Option<String>,
@@ -205,7 +257,7 @@ impl From<&Error> for ErrorReport {
     fn from(error: &Error) -> Self {
         Self {
             error: format!("{error:#}"),
-            code: exit_code(error),
+            code: Exit::of_error(error),
             taken_name: error.downcast_ref().map(|NameTaken(name)| name.clone()),
             with_remedy: if needs_sudo(error) { Some(Missing::from(error)) } else { None },
         }
@@ -216,8 +268,8 @@ impl From<ErrorReport> for Error {
     fn from(ErrorReport { error, code, taken_name, with_remedy }: ErrorReport) -> Self {
         match (code, taken_name) {
             (_, Some(name)) => NameTaken(name).into(),
-            (2, None) => Usage(error).into(),
-            (4, None) => with_remedy.unwrap_or_else(|| Missing::new(error)).into(),
+            (Exit::Usage, None) => Usage(error).into(),
+            (Exit::Missing, None) => with_remedy.unwrap_or_else(|| Missing::new(error)).into(),
             (_, None) => Self::msg(error),
         }
     }
@@ -260,7 +312,7 @@ mod tests {
     fn combined_permission_errors_advise_sudo_once() {
         let error = all_of(vec![denied("a"), denied("b")]).unwrap_err();
         assert_eq!(error.to_string(), "in a: denied; in b: denied; use sudo");
-        assert_eq!(exit_code(&error), 4);
+        assert_eq!(Exit::of_error(&error), Exit::Missing);
         assert!(needs_sudo(&error));
         assert_eq!(Missing::from(&error).problem(), "in a: denied; in b: denied");
     }
@@ -295,7 +347,7 @@ mod tests {
         report.edit_text(|text| text.replace("denied", "***"));
         let error = Error::from(serde_json::from_value::<ErrorReport>(json!(report)).unwrap());
         assert_eq!(error.to_string(), "in a: ***; use sudo");
-        assert_eq!(exit_code(&error), 4);
+        assert_eq!(Exit::of_error(&error), Exit::Missing);
         assert!(needs_sudo(&error));
     }
 
@@ -304,6 +356,6 @@ mod tests {
         let mut report = ErrorReport::from(&denied("a"));
         report.flatten();
         assert_eq!(json!(report), json!({"error": "in a: denied; use sudo", "code": 4}));
-        assert_eq!(exit_code(&report.into()), 4);
+        assert_eq!(Exit::of_error(&report.into()), Exit::Missing);
     }
 }

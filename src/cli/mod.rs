@@ -22,59 +22,60 @@ use self::args::{Cli, LabArgs, LabVerb, Verb};
 use self::commands::{doctor, drill, enter, explain, generate, heal, inject, lab, probe, quorum, renew, run, status};
 use self::selection::Selection;
 use crate::drill::run_as_engine;
-use crate::error::{Usage, exit_code, has_root_remedy, needs_sudo};
+use crate::error::{Exit, Usage, has_root_remedy, needs_sudo};
 use crate::linux::process::signals::{CTRL_C_CODE, repeat_ctrl_c};
 use crate::ops::NodeFailures;
 use crate::{session_server, strict};
 
-/// Docker and Podman exit with this code if they cannot start a container.
-const ENGINE_ERROR_CODE: u8 = 125;
-
 /// Parses the command line, runs the subcommand and returns its exit code.
 pub fn run() -> ExitCode {
+    let code = parse_and_dispatch().code();
+    if code == CTRL_C_CODE {
+        repeat_ctrl_c();
+    }
+    code.into()
+}
+
+fn parse_and_dispatch() -> Exit {
     if let Some(error) = run_as_engine() {
         out::error(&format!("{error:#}"));
-        return ExitCode::from(ENGINE_ERROR_CODE);
+        return Exit::EngineFailure;
     }
     if has_empty_command(std::env::args_os()) {
         out::error("COMMAND is missing after `--`; check for an empty shell variable, or remove `--`");
-        return ExitCode::from(2);
+        return Exit::Usage;
     }
     let cli = match parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => return wrong_usage(&error),
     };
     let is_lab_exec = matches!(cli.verb, Verb::Lab(LabArgs { verb: LabVerb::Exec { .. }, .. }));
-    let code = dispatch_with_strict_variable(cli).unwrap_or_else(|error| report(&error, is_lab_exec));
-    if code == ExitCode::from(CTRL_C_CODE) {
-        repeat_ctrl_c();
-    }
-    code
+    dispatch_with_strict_variable(cli).unwrap_or_else(|error| report(&error, is_lab_exec))
 }
 
 /// Prints the error and returns its exit code.
-fn report(error: &Error, is_lab_exec: bool) -> ExitCode {
+fn report(error: &Error, is_lab_exec: bool) -> Exit {
     let failures = error.chain().find_map(|cause| cause.downcast_ref::<NodeFailures>());
     if let Some(failures) = failures {
         for line in &failures.lines {
             out::error(line);
         }
     }
-    let code = failures.map_or_else(|| exit_code(error), |failures| failures.exit_code);
+    let exit = failures.map_or_else(|| Exit::of_error(error), |failures| failures.exit);
     let needs_sudo = failures.map_or_else(|| needs_sudo(error), |failures| failures.needs_sudo);
 
     let message = format!("{error:#}");
-    let advice = match code {
-        4 if has_root_remedy(error) => String::new(),
-        4 => privileges::advice(needs_sudo, is_lab_exec),
+    let advice = match exit {
+        Exit::Missing if has_root_remedy(error) => String::new(),
+        Exit::Missing => privileges::advice(needs_sudo, is_lab_exec),
         _ => separator_advice(&message),
     };
     out::error(&format!("{message}{advice}"));
-    code.into()
+    exit
 }
 
 /// Adds the variable of `--strict` to the options. A mistyped value is an error, but must not prevent a cleanup.
-fn dispatch_with_strict_variable(cli: Cli) -> Result<ExitCode> {
+fn dispatch_with_strict_variable(cli: Cli) -> Result<Exit> {
     let is_cleanup = matches!(cli.verb, Verb::Heal(_) | Verb::Lab(LabArgs { verb: LabVerb::Down { .. }, .. }));
     let mistake = match strict::read_variable() {
         Ok(is_on) => return dispatch(Cli { strict: cli.strict || is_on, ..cli }),
@@ -90,7 +91,7 @@ fn dispatch_with_strict_variable(cli: Cli) -> Result<ExitCode> {
     Err(mistake.into())
 }
 
-fn dispatch(Cli { json, verbose, strict: is_strict, mut verb }: Cli) -> Result<ExitCode> {
+fn dispatch(Cli { json, verbose, strict: is_strict, mut verb }: Cli) -> Result<Exit> {
     if verbose {
         logging::enable();
     }
@@ -119,7 +120,7 @@ fn dispatch(Cli { json, verbose, strict: is_strict, mut verb }: Cli) -> Result<E
         Verb::Drill(args) => drill::run(&selection, args, json),
         Verb::Enter { socket } => enter::run(socket.as_deref()),
         // Without a socket, it only shows that sudo allows it.
-        Verb::SudoDrill { socket: None } => Ok(ExitCode::SUCCESS),
+        Verb::SudoDrill { socket: None } => Ok(Exit::Success),
         Verb::SudoDrill { socket: Some(socket) } => dispatch_with_strict_variable(sudo_drill::take_over(socket)?),
         Verb::Guard => Ok(run::guard()),
         Verb::Session(_) => session_server::run(&selection.cluster, &selection.selectors, is_strict, logging::enable),

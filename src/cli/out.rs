@@ -5,7 +5,6 @@
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::fd::AsFd;
-use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use anyhow::{Context, Error, Result};
 use nix::sys::termios::{OutputFlags, tcgetattr};
 
 use super::colour;
-use crate::error::all_of;
+use crate::error::{Exit, all_of};
 use crate::record::{self, printable};
 use crate::render::{self, Rendered};
 
@@ -67,10 +66,10 @@ pub(super) fn watch(
     repeat: bool,
     json: bool,
     mut query: impl FnMut() -> Result<(Option<Rendered>, Vec<Error>)>,
-) -> Result<ExitCode> {
+) -> Result<Exit> {
     loop {
         let (rendered, failed) = query()?;
-        let code = rendered.as_ref().map_or(0, |rendered| rendered.code);
+        let exit = rendered.as_ref().map_or(Exit::Success, |rendered| rendered.code);
         let is_open = match rendered {
             Some(rendered) if json => print_while_read(&render::json(&rendered.document))?,
             Some(rendered) if repeat => redraw(&rendered.text)?,
@@ -78,7 +77,7 @@ pub(super) fn watch(
             None => true,
         };
         if !is_open || !repeat {
-            return all_of(failed).map(|()| code.into());
+            return all_of(failed).map(|()| exit);
         }
         for failed in failed {
             error(&format!("{failed:#}"));
@@ -132,27 +131,22 @@ pub(super) fn print_json(document: &serde_json::Value) -> Result<()> {
 }
 
 impl Rendered {
-    pub(super) fn print(&self, json: bool) -> Result<ExitCode> {
+    pub(super) fn print(&self, json: bool) -> Result<Exit> {
         if json {
             print_json(&self.document)?;
         } else {
             print_verdicts(false, &self.text)?;
         }
         notes(&self.notes);
-        Ok(self.code.into())
+        Ok(self.code)
     }
 }
 
 /// Prints the result of an operation that may have failed in some namespaces, and then fails with those errors. An
 /// empty result is not printed beside errors, since it would look like success.
-pub(super) fn print_partial(
-    rendered: &Rendered,
-    has_content: bool,
-    errors: Vec<Error>,
-    json: bool,
-) -> Result<ExitCode> {
+pub(super) fn print_partial(rendered: &Rendered, has_content: bool, errors: Vec<Error>, json: bool) -> Result<Exit> {
     if has_content || errors.is_empty() {
-        let _ = rendered.print(json)?;
+        rendered.print(json)?;
     }
-    all_of(errors).map(|()| rendered.code.into())
+    all_of(errors).map(|()| rendered.code)
 }

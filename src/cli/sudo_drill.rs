@@ -8,7 +8,6 @@
 use std::ffi::OsString;
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::os::unix::process::ExitStatusExt;
-use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use nix::sys::signal::Signal;
@@ -20,7 +19,7 @@ use super::args::parse::parse;
 use super::args::{Cli, Verb};
 use super::out;
 use super::sudo_socket::{self, Received, Sent};
-use crate::error::{Missing, Usage, shell_code};
+use crate::error::{Exit, Missing, Usage, shell_code};
 use crate::linux::container::{self, EngineEnvironment};
 use crate::linux::process::environment;
 use crate::linux::process::privilege::calling_user;
@@ -55,7 +54,7 @@ struct Request {
 }
 
 /// Returns the exit code of root's drill. `option` needs root for `purpose`.
-pub(super) fn run_as_root(option: &str, purpose: &str) -> Result<ExitCode> {
+pub(super) fn run_as_root(option: &str, purpose: &str) -> Result<Exit> {
     let command = sudo::subcommand(SUBCOMMAND).map_err(|denial| {
         Missing::new(format!(
             "{option} needs full sudo access for {purpose}, not only the rule for `playdead session`, and {denial}; \
@@ -85,7 +84,7 @@ pub(super) fn run_as_root(option: &str, purpose: &str) -> Result<ExitCode> {
     if status.signal() == Some(SIGINT) && io::stdin().is_terminal() {
         note_ctrl_c();
     }
-    Ok(shell_code(status).into())
+    Ok(Exit::PassedOn(shell_code(status)))
 }
 
 /// Root's side. Returns the caller's command line. Call this before starting any thread.

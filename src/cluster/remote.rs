@@ -8,7 +8,7 @@ use anyhow::{Context, Error, Result, anyhow};
 use super::kube::Route;
 use super::node::{Node, NodeLocation};
 use super::via::Via;
-use crate::error::{Missing, last_line};
+use crate::error::{Exit, Missing, NOT_FOUND, last_line};
 use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::in_own_session;
 use crate::session::protocol::{Hello, Request};
@@ -71,11 +71,14 @@ fn explain_exit(node: &Node, status: ExitStatus, stderr: &str) -> Error {
     let stderr = stderr.rsplit_once("command terminated with exit code").map_or(stderr, |(earlier, _)| earlier);
     let message = last_line(stderr).trim_start_matches("playdead: ");
     let message = if message.is_empty() { "no error message" } else { message };
-    match status.code() {
-        Some(127) => Missing::new(format!("{via}playdead not found on the remote host; install it there")).into(),
+    let exit = status.code().and_then(|code| u8::try_from(code).ok()).map(Exit::from);
+    match exit {
+        Some(Exit::PassedOn(NOT_FOUND)) => {
+            Missing::new(format!("{via}playdead not found on the remote host; install it there")).into()
+        }
         // The session has rejected its options, or lacks privileges.
-        Some(2 | 4) => Missing::new(format!("{via}{message}")).into(),
-        Some(0) => anyhow!("{via}connection lost"),
+        Some(Exit::Usage | Exit::Missing) => Missing::new(format!("{via}{message}")).into(),
+        Some(Exit::Success) => anyhow!("{via}connection lost"),
         _ => anyhow!("{via}{message} ({status})"),
     }
 }

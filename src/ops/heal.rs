@@ -12,6 +12,7 @@ use super::request::HealRequest;
 use super::status::status;
 use super::targets::{SearchTargets, TargetSelector, Targets, nearby};
 use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
+use crate::error::Exit;
 use crate::fault::{Name, in_place, joined};
 use crate::inject::{self, ActiveFault, NetnsSelector, concerns, everywhere, find_active, heal_caveat, owners};
 use crate::linux::netlink::nft::Nft;
@@ -225,7 +226,7 @@ fn heal_remote(nodes: &[Node], is_whole_cluster: bool, request: &HealRequest) ->
         report.healed.extend(reply.document.healed);
         report.evidence.add(reply.document.evidence);
         report.notes.extend(reply.notes);
-        report.is_incomplete |= reply.code != 0;
+        report.is_incomplete |= reply.code != Exit::Success;
         for UnknownName { name, others_active } in reply.document.unknown {
             unknown.entry(name).or_default().push(others_active);
         }

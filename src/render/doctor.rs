@@ -3,12 +3,13 @@
 use serde_json::json;
 
 use super::{FORMAT, Rendered, table};
+use crate::error::Exit;
 use crate::ops::{Finding, Severity};
 
 pub(crate) fn render(findings: &[Finding]) -> Rendered {
     let usable = findings.iter().all(|finding| finding.state != Severity::Missing);
     let document = json!({ "format": FORMAT, "usable": usable, "findings": findings });
-    Rendered { code: if usable { 0 } else { 4 }, ..Rendered::new(text(findings), document) }
+    Rendered { code: if usable { Exit::Success } else { Exit::Missing }, ..Rendered::new(text(findings), document) }
 }
 
 /// Prints one line per finding, so that the output works with grep.

@@ -1,6 +1,7 @@
 //! Renders the report of `heal`.
 
 use super::{Rendered, document};
+use crate::error::Exit;
 use crate::fault::in_place;
 use crate::ops::{FaultLocation, HealReport};
 
@@ -13,6 +14,6 @@ pub(crate) fn render(report: &HealReport, is_of_all_faults: bool) -> Rendered {
         text,
         document: document(report),
         notes: report.notes.clone(),
-        code: if report.is_incomplete || !report.problems.is_empty() { 3 } else { 0 },
+        code: if report.is_incomplete || !report.problems.is_empty() { Exit::Unmet } else { Exit::Success },
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod verdict;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::error::Exit;
 use crate::ops::SessionReport;
 use crate::record;
 
@@ -29,7 +30,7 @@ pub(crate) type Rendered = SessionReport<Value>;
 impl Rendered {
     /// A success without notes.
     pub(crate) fn new(text: String, document: Value) -> Self {
-        Self { text, document, notes: Vec::new(), code: 0 }
+        Self { text, document, notes: Vec::new(), code: Exit::Success }
     }
 }
 

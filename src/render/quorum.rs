@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::{FORMAT, Rendered, table};
 use crate::cluster::{Live, PeerReachability, Quorum, Snapshot, View};
+use crate::error::Exit;
 use crate::ops::QuorumReport;
 
 pub(crate) fn render(QuorumReport { snapshot, deadlock, has_timed_out, problems }: &QuorumReport) -> Rendered {
@@ -16,10 +17,10 @@ pub(crate) fn render(QuorumReport { snapshot, deadlock, has_timed_out, problems 
         let result = if *has_timed_out { "timed out" } else { "not healthy" };
         rendered.text = format!("{}{result}: {}\n", rendered.text, problems.join("; "));
         rendered.document["problems"] = json!(problems);
-        rendered.code = 3;
+        rendered.code = Exit::Unmet;
     } else if *has_timed_out {
         rendered.text.push_str("timed out: not every voter has a quorum\n");
-        rendered.code = 3;
+        rendered.code = Exit::Unmet;
     }
     rendered
 }

@@ -158,7 +158,7 @@ mod tests {
     use serde_json::{Value, from_value, json};
 
     use super::*;
-    use crate::error::exit_code;
+    use crate::error::Exit;
 
     fn request(message: Value) -> Request {
         from_value(message).unwrap()
@@ -172,7 +172,7 @@ mod tests {
         for code in [1, 2, 4] {
             let error = read(json!({"error": "no", "code": code})).unwrap_err();
             assert_eq!(error.to_string(), "no");
-            assert_eq!(exit_code(&error), code);
+            assert_eq!(Exit::of_error(&error).code(), code);
         }
     }
 

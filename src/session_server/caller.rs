@@ -103,7 +103,7 @@ fn reject_path(selector: &NetnsSelector) -> Result<()> {
 mod tests {
     use super::*;
     use crate::cluster::{Node, OtherNames};
-    use crate::error::{exit_code, needs_sudo};
+    use crate::error::{Exit, needs_sudo};
     use crate::id::ProcessId;
 
     fn netns(name: &str) -> NetnsSelector {
@@ -142,7 +142,7 @@ mod tests {
         let error = reject_paths(&selectors).unwrap_err();
         let expected = "opening the namespace path /run/netns/n1 needs root; use sudo, or give a name or a pid";
         assert_eq!(error.to_string(), expected);
-        assert_eq!(exit_code(&error), 4);
+        assert_eq!(Exit::of_error(&error), Exit::Missing);
         assert!(needs_sudo(&error));
     }
 

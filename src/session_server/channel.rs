@@ -16,7 +16,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
 
 use super::line::{Line, RawRequest, invalid, read_line};
-use crate::error::Usage;
+use crate::error::{Exit, Usage};
 use crate::linux::container::engine_proxy;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::signals::{Signals, is_terminating};
@@ -72,7 +72,7 @@ struct Shared {
 impl Shared {
     fn exit_if_abandoned(&self) {
         if self.is_at_eof.load(Ordering::SeqCst) && self.exits_at_eof.load(Ordering::SeqCst) {
-            std::process::exit(0);
+            Exit::Success.now();
         }
     }
 }
@@ -130,7 +130,7 @@ impl Channel {
                 let _ = sender.try_send(Input::Interrupted);
                 let is_handled = || !shared.has_pending_interrupt.load(Ordering::SeqCst);
                 if !poll_until(Instant::now() + INTERRUPT_TIMEOUT, is_handled) {
-                    std::process::exit(1);
+                    Exit::Failure.now();
                 }
             }
         };
@@ -228,7 +228,7 @@ impl Channel {
                 // `poll` always reports errors and hangups.
                 let mut reader = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
                 while !matches!(poll(&mut reader, PollTimeout::NONE), Ok(1..)) {}
-                std::process::exit(0);
+                Exit::Success.now();
             })?;
         }
         Ok(())

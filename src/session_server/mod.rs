@@ -17,7 +17,6 @@ mod target;
 
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::process::ExitCode;
 
 use anyhow::{Result, anyhow, bail};
 use serde::Deserialize;
@@ -30,7 +29,7 @@ use self::line::invalid;
 use self::operations::Operation;
 use self::target::{RequestTarget, take_selector};
 use crate::cluster::{Cluster, HealthQuery, answer_query};
-use crate::error::{Missing, Usage, is_of};
+use crate::error::{Exit, Missing, Usage, is_of};
 use crate::inject::{NetnsSelector, NetnsTarget};
 use crate::linux::container::EngineEnvironment;
 use crate::linux::rights::is_started_for_other_user;
@@ -47,7 +46,7 @@ pub(crate) fn run(
     selectors: &[TargetSelector],
     is_strict: bool,
     enable_logging: fn(),
-) -> Result<ExitCode> {
+) -> Result<Exit> {
     let mut sudo_denial = None;
     if selectors.is_empty() && sudo::is_needed()? {
         match sudo::session() {
@@ -94,7 +93,7 @@ pub(crate) fn run(
     for problem in &problems {
         let _ = writeln!(std::io::stderr(), "playdead: {}", record::printable(&record::line(problem)));
     }
-    Ok(if problems.is_empty() { ExitCode::SUCCESS } else { 3.into() })
+    Ok(if problems.is_empty() { Exit::Success } else { Exit::Unmet })
 }
 
 struct Session {

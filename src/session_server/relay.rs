@@ -1,7 +1,7 @@
 //! The unprivileged side of a session. It passes each request to `sudo playdead session`, and does whatever needs the
 //! caller's files, environment or programs. The root session ends when this process does, because its pipes close.
 
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -11,12 +11,12 @@ use serde_json::{Map, Value, json};
 use super::channel::Channel;
 use super::quorum;
 use super::target::take_selector;
-use crate::error::shell_code;
+use crate::error::{Exit, shell_code};
 use crate::session::protocol::Request;
 use crate::session::sudo::RootSession;
 
 /// `sudo` starts the root session. Returns its exit code.
-pub(super) fn run(sudo: Command, mut is_strict: bool) -> Result<ExitCode> {
+pub(super) fn run(sudo: Command, mut is_strict: bool) -> Result<Exit> {
     let mut client = Channel::open()?;
     let root = RootSession::spawn(sudo, is_strict, client.closer())?;
     while let Some(request) = client.receive(None) {
@@ -30,7 +30,7 @@ pub(super) fn run(sudo: Command, mut is_strict: bool) -> Result<ExitCode> {
     for reply in last_replies {
         client.reply(reply.into_result())?;
     }
-    Ok(shell_code(status).into())
+    Ok(Exit::PassedOn(shell_code(status)))
 }
 
 fn handle(

@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 use std::io::Write;
-use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{Arg, Command, CommandFactory, FromArgMatches};
@@ -11,7 +10,7 @@ use super::groups::with_grouped_help;
 use super::suggest::Mistake;
 use super::{Cli, long_help, reject_trailing_comma, separator};
 use crate::cli::out;
-use crate::error::invisible_character;
+use crate::error::{Exit, invisible_character};
 
 pub(in crate::cli) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let arguments = move_subcommand_first(arguments.into_iter().collect());
@@ -51,7 +50,7 @@ pub(in crate::cli) fn has_empty_command(args: impl ExactSizeIterator<Item = OsSt
 }
 
 /// Prints help and version output, and errors as one line like all other playdead errors.
-pub(in crate::cli) fn wrong_usage(error: &clap::Error) -> ExitCode {
+pub(in crate::cli) fn wrong_usage(error: &clap::Error) -> Exit {
     let arguments: Vec<_> = std::env::args_os().collect();
     if matches!(
         error.kind(),
@@ -59,16 +58,17 @@ pub(in crate::cli) fn wrong_usage(error: &clap::Error) -> ExitCode {
     ) {
         let printed = print_help(error, &arguments).and_then(|()| std::io::stdout().flush());
         return match out::written(printed) {
-            Ok(_) => ExitCode::from(if error.use_stderr() { 2 } else { 0 }),
+            Ok(_) if error.use_stderr() => Exit::Usage,
+            Ok(_) => Exit::Success,
             Err(error) => {
                 out::error(&format!("{error:#}"));
-                ExitCode::FAILURE
+                Exit::Failure
             }
         };
     }
     let InvalidLine { message, command } = InvalidLine::new(error, &arguments);
     out::error(&format!("{message} (see {command} --help)"));
-    ExitCode::from(2)
+    Exit::Usage
 }
 
 fn print_help(help: &clap::Error, arguments: &[OsString]) -> std::io::Result<()> {

@@ -2,21 +2,21 @@
 
 use std::io;
 use std::os::unix::process::CommandExt;
-use std::process::{self, ExitCode};
+use std::process;
 
 use anyhow::Result;
 
 use crate::cli::child::not_started;
 use crate::cli::sudo_enter::Request;
 use crate::cli::sudo_socket::{self, Received};
-use crate::error::Usage;
+use crate::error::{Exit, Usage};
 use crate::lab;
 use crate::linux::process::child::wait_before_exec;
 use crate::linux::process::privilege::{Privilege, calling_user};
 
 /// Without a socket, it only shows that sudo allows it.
-pub(in crate::cli) fn run(socket: Option<&str>) -> Result<ExitCode> {
-    let Some(socket) = socket else { return Ok(ExitCode::SUCCESS) };
+pub(in crate::cli) fn run(socket: Option<&str>) -> Result<Exit> {
+    let Some(socket) = socket else { return Ok(Exit::Success) };
     let caller = calling_user().ok_or_else(|| Usage("enter is internal; use --inside with a fault".into()))?;
     let Received::<Request> { caller, request, reader } = sudo_socket::receive(socket, caller)?;
     let ns = request.inside.open()?;
@@ -29,5 +29,5 @@ pub(in crate::cli) fn run(socket: Option<&str>) -> Result<ExitCode> {
     let error: io::Error = ns.run_with_etc(|| command.exec())?;
     // The caller reports why it has cancelled the command.
     let is_cancelled = error.raw_os_error() == Some(libc::ECANCELED);
-    Ok(if is_cancelled { ExitCode::FAILURE } else { not_started(&request.program, &error).into() })
+    Ok(if is_cancelled { Exit::Failure } else { Exit::PassedOn(not_started(&request.program, &error)) })
 }

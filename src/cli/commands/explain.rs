@@ -1,7 +1,6 @@
 //! `playdead explain`: what a kind does, the rules it would write, and what each probe then sees.
 
 use std::fmt::Write;
-use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::CommandFactory;
@@ -10,6 +9,7 @@ use serde_json::{Value, json};
 use crate::cli::args::Cli;
 use crate::cli::{logging, out};
 use crate::drill::DrillKind;
+use crate::error::Exit;
 use crate::fault::symptoms::observation::Probe;
 use crate::fault::symptoms::signature::{Expect, allowed};
 use crate::fault::{
@@ -50,7 +50,7 @@ struct Topic {
     symptoms: Result<Expect, &'static str>,
 }
 
-pub(in crate::cli) fn run(name: &str, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(name: &str, json: bool) -> Result<Exit> {
     let topic =
         Kind::plain(name).map(Topic::of_kind).or_else(|| Topic::of_drill(name)).context("unknown fault kind")?;
     if json {
@@ -59,7 +59,7 @@ pub(in crate::cli) fn run(name: &str, json: bool) -> Result<ExitCode> {
         let rules = if logging::is_verbose() { topic.rules() } else { "\nAdd -v to see example rules.\n".into() };
         out::print(&(topic.page() + &rules))?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(Exit::Success)
 }
 
 impl Topic {

@@ -3,7 +3,6 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::{Command, CommandFactory};
@@ -11,8 +10,9 @@ use clap_mangen::Man;
 
 use crate::cli::args::{Cli, Generate};
 use crate::cli::out;
+use crate::error::Exit;
 
-pub(in crate::cli) fn run(what: &Generate) -> Result<ExitCode> {
+pub(in crate::cli) fn run(what: &Generate) -> Result<Exit> {
     let mut command = Cli::command();
     match what {
         Generate::Man { dir: None } => {
@@ -32,7 +32,7 @@ pub(in crate::cli) fn run(what: &Generate) -> Result<ExitCode> {
             out::print(&String::from_utf8_lossy(&script))?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(Exit::Success)
 }
 
 /// Writes the page of a command, and those of its subcommands.

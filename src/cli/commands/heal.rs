@@ -1,16 +1,15 @@
 //! `playdead heal`.
 
-use std::process::ExitCode;
-
 use anyhow::Result;
 
 use crate::cli::args::{HealArgs, entries};
 use crate::cli::selection::Selection;
 use crate::cli::{out, privileges, start_time};
+use crate::error::Exit;
 use crate::ops::{HealRequest, SearchSelector};
 use crate::render;
 
-pub(in crate::cli) fn run(selection: &Selection, args: &HealArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: &Selection, args: &HealArgs, json: bool) -> Result<Exit> {
     // With remote nodes, `--everywhere` must not heal this host instead.
     let is_everywhere = args.everywhere && !selection.selectors.iter().any(|place| place.is_remote(&selection.cluster));
     let search = if is_everywhere { SearchSelector::Everywhere } else { selection.search(SearchSelector::Nearby) };

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::io;
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use crate::cli::args::ProbeArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{child, out, privileges};
 use crate::cluster::suggest_nodes;
-use crate::error::{Usage, shell_code};
+use crate::error::{Exit, Usage, shell_code};
 use crate::fault::Host;
 use crate::fault::time::ms;
 use crate::inject::NetnsSelector;
@@ -21,7 +21,7 @@ use crate::ops::{self, Credentials, ProbeCall, SearchSelector, TargetSelector};
 use crate::probe::{Ran, may_ping};
 use crate::render::probe::{render, render_verdicts};
 
-pub(in crate::cli) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result<Exit> {
     let Selection { cluster, selectors, .. } = selection;
     let mut request = args.request();
     if args.strict && !args.command.is_empty() && request.expect.is_none() {

@@ -1,19 +1,17 @@
 //! `playdead quorum`.
 
-use std::process::ExitCode;
-
 use anyhow::{Result, bail};
 
 use crate::cli::args::{QuorumArgs, TlsArgs, entries};
 use crate::cli::selection::Selection;
 use crate::cli::{out, privileges};
 use crate::cluster::{Node, Snapshot, stateful_set_deadlock};
-use crate::error::Usage;
+use crate::error::{Exit, Usage};
 use crate::fault::{Host, Members, PeerSpec};
 use crate::ops::{Credentials, EtcdMembers, HealthRequest, QuorumReport, TargetSelector};
 use crate::render::quorum::render;
 
-pub(in crate::cli) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result<Exit> {
     if let [url, others @ ..] = &entries(&args.endpoints)[..] {
         return of_etcd_url(&selection, url, others, args, json);
     }
@@ -41,7 +39,7 @@ fn of_etcd_url(
     others: &[PeerSpec],
     args: &QuorumArgs,
     json: bool,
-) -> Result<ExitCode> {
+) -> Result<Exit> {
     let Host::Etcd { endpoint, which } = &url.host else {
         bail!(Usage(format!("{} is not an etcd URL; use etcd://HOST:PORT with a member's client port", url.text)));
     };
@@ -78,7 +76,7 @@ fn show(
     json: bool,
     mut check: impl FnMut() -> Result<Snapshot>,
     deadlock: impl Fn(&Snapshot) -> Option<String>,
-) -> Result<ExitCode> {
+) -> Result<Exit> {
     if args.wait.is_some() {
         return render(&QuorumReport::poll(args.wait, args.strict, check, deadlock)?).print(json);
     }

@@ -1,16 +1,15 @@
 //! `playdead renew`.
 
-use std::process::ExitCode;
-
 use anyhow::Result;
 
 use crate::cli::args::RenewArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{out, privileges, start_time};
+use crate::error::Exit;
 use crate::ops::{RenewRequest, SearchSelector};
 use crate::render;
 
-pub(in crate::cli) fn run(selection: &Selection, args: &RenewArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: &Selection, args: &RenewArgs, json: bool) -> Result<Exit> {
     let search = selection.search(SearchSelector::Nearby);
     let executor = privileges::for_search(&selection.cluster, &search)?;
     start_time::check_and_wait(args.at)?;

@@ -1,15 +1,14 @@
 //! `playdead status`.
 
-use std::process::ExitCode;
-
 use anyhow::Result;
 
 use crate::cli::selection::Selection;
 use crate::cli::{out, privileges};
+use crate::error::Exit;
 use crate::ops::SearchSelector;
 use crate::render;
 
-pub(in crate::cli) fn run(selection: &Selection, watch: bool, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: &Selection, watch: bool, json: bool) -> Result<Exit> {
     let search = selection.search(SearchSelector::Everywhere);
     let executor = privileges::for_search(&selection.cluster, &search)?;
     out::watch(watch, json, || {

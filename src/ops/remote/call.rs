@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{LOGIN_TIMEOUT, Node};
+use crate::error::Exit;
 use crate::fault::Name;
 use crate::linux::thread::at_once;
 use crate::ops::request::{HealRequest, ProbeRequest, RenewRequest};
@@ -27,7 +28,7 @@ pub(crate) struct SessionReport<Document> {
     pub(crate) text: String,
     pub(crate) document: Document,
     pub(crate) notes: Vec<String>,
-    pub(crate) code: u8,
+    pub(crate) code: Exit,
 }
 
 /// Adds the node's name to notes and errors.

@@ -6,7 +6,7 @@ use anyhow::Result;
 use derive_more::Display;
 
 use crate::cluster::{LOGIN_TIMEOUT, Node};
-use crate::error::{Missing, NameTaken, Usage, is_of, needs_sudo};
+use crate::error::{Exit, Missing, NameTaken, Usage, is_of, needs_sudo};
 use crate::fault::joined;
 use crate::linux::thread::at_once;
 use crate::linux::timer;
@@ -57,7 +57,7 @@ pub(crate) struct NodeFailures {
     summary: String,
     /// One line per node.
     pub(crate) lines: Vec<String>,
-    pub(crate) exit_code: u8,
+    pub(crate) exit: Exit,
     /// Whether sudo is the remedy for one of the nodes.
     pub(crate) needs_sudo: bool,
 }
@@ -86,11 +86,13 @@ pub(super) fn on_all<T: Send>(
     let list = joined(failed.iter().map(|(name, _)| *name), ", ");
     let summary = format!("{} of {} nodes failed ({list}); nothing was changed", failed.len(), names.len());
     let lines = failed.iter().map(|(name, error)| format!("{name}: {error:#}")).collect();
-    let exit_code = match () {
-        () if failed.iter().any(|(_, error)| is_of::<Missing>(error)) => 4,
-        () if failed.iter().all(|(_, error)| is_of::<Usage>(error)) => 2,
-        () => 1,
+    let exit = if failed.iter().any(|(_, error)| is_of::<Missing>(error)) {
+        Exit::Missing
+    } else if failed.iter().all(|(_, error)| is_of::<Usage>(error)) {
+        Exit::Usage
+    } else {
+        Exit::Failure
     };
     let needs_sudo = failed.iter().any(|(_, error)| needs_sudo(error));
-    Err(NodeFailures { summary, lines, exit_code, needs_sudo }.into())
+    Err(NodeFailures { summary, lines, exit, needs_sudo }.into())
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::{FORMAT, Rendered};
+use crate::error::Exit;
 use crate::fault::{Name, in_place, joined};
 use crate::ops::{self, FaultVerdict, ProbeRequest, VerifyReport};
 use crate::probe::Report;
@@ -15,10 +16,10 @@ pub(crate) fn render(request: &ProbeRequest, report: &Report) -> Rendered {
     let text = if request.brief { text::brief(&report.observations) } else { text::render(report) };
     // If the command failed, there was no failure to judge.
     let code = match &report.command {
-        Some(ran) if ran.exit_code != 0 => ran.exit_code,
-        _ if report.is_mismatch() => 3,
-        _ if report.inconclusive().is_some() => 1,
-        _ => 0,
+        Some(ran) if ran.exit_code != 0 => Exit::PassedOn(ran.exit_code),
+        _ if report.is_mismatch() => Exit::Unmet,
+        _ if report.inconclusive().is_some() => Exit::Failure,
+        _ => Exit::Success,
     };
     Rendered { code, ..Rendered::new(text, json!(report)) }
 }
@@ -32,11 +33,14 @@ pub(crate) fn render_verdicts(VerifyReport { faults, notes, .. }: &VerifyReport)
              {name}`"
         ));
     }
-    let code = match () {
-        () if faults.iter().any(|verdict| verdict.as_expected() == Some(false)) => 3,
-        () if faults.iter().any(|verdict| !verdict.not_judged.is_empty()) => 1,
-        () if !unverified.is_empty() => 3,
-        () => 0,
+    let code = if faults.iter().any(|verdict| verdict.as_expected() == Some(false)) {
+        Exit::Unmet
+    } else if faults.iter().any(|verdict| !verdict.not_judged.is_empty()) {
+        Exit::Failure
+    } else if unverified.is_empty() {
+        Exit::Success
+    } else {
+        Exit::Unmet
     };
     let document = |verdict: &FaultVerdict| {
         let mut document = json!(verdict);

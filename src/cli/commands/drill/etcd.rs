@@ -3,7 +3,6 @@
 //! The rounds kill members, so only a URL or an explicit option names a cluster. A nodes file that playdead has merely
 //! found never does.
 
-use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -22,7 +21,7 @@ use crate::drill::{
     Containers, DRILL_NAME, Drill, EngineCall, EngineName, Etcd, EtcdDrill, EtcdOptions, Labs, LeadersDrill, Options,
     PairOptions, PrivateLabs, RequestNamespace, check_space_for_labs, service_node,
 };
-use crate::error::Usage;
+use crate::error::{Exit, Usage};
 use crate::fault::ProgramScope;
 use crate::id::ProcessId;
 use crate::inject::NetnsSelector;
@@ -42,7 +41,7 @@ pub(super) fn run(
     mut options: Options,
     seen: Option<EngineCall>,
     json: bool,
-) -> Result<ExitCode> {
+) -> Result<Exit> {
     let source = choose_source(selection, args, &options)?;
     args.lab.check()?;
     let plans = args.plans(source == Source::PrivateLab)?;
@@ -63,9 +62,9 @@ pub(super) fn run(
     }
 
     if let Some(purpose) = need_for_root(args, &options, source, &containers)
-        && let Some(code) = repeat_as_root("--etcd", purpose)?
+        && let Some(exit) = repeat_as_root("--etcd", purpose)?
     {
-        return Ok(code);
+        return Ok(exit);
     }
     remove_abandoned(&privilege, &[&containers]);
     let launch = launch(privilege, &containers)?;

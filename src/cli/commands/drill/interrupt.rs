@@ -14,6 +14,7 @@ use crate::cleanup::guard::all_pending;
 use crate::cleanup::leftovers;
 use crate::cli::commands::run;
 use crate::cli::out;
+use crate::error::Exit;
 use crate::linux::thread::start;
 
 /// A cleanup that takes longer gets a note.
@@ -47,5 +48,5 @@ fn exit_after_second_signal(first: &CancelToken) {
     for leftover in leftovers::describe(&all_pending()) {
         out::note(&format!("may remain: {leftover}"));
     }
-    std::process::exit(1);
+    Exit::Failure.now();
 }

@@ -1,6 +1,5 @@
 //! What `drill --etcd` and `drill --server` do before their first lab: get root, and reach the container engine.
 
-use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::{Result, bail};
@@ -11,6 +10,7 @@ use crate::cleanup::work::WorkDirectory;
 use crate::cli::args::DrillArgs;
 use crate::cli::{out, sudo_drill};
 use crate::drill::{Containers, EngineCall, EngineName, Judge, Launch, Options, Placement};
+use crate::error::Exit;
 use crate::lab;
 use crate::linux::process::privilege::Privilege;
 use crate::linux::remedy;
@@ -18,7 +18,7 @@ use crate::linux::rights::{Capability, Rights, has_no_new_privs};
 
 /// `None` if this process has the privileges. Otherwise it repeats the drill through sudo, and returns the exit code.
 /// `option` needs root for `purpose`.
-pub(super) fn repeat_as_root(option: &str, purpose: &str) -> Result<Option<ExitCode>> {
+pub(super) fn repeat_as_root(option: &str, purpose: &str) -> Result<Option<Exit>> {
     if Rights::read()?.has(Capability::SysAdmin) {
         return Ok(None);
     }

@@ -9,7 +9,6 @@ mod peer;
 mod server;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +22,7 @@ use crate::cli::args::DrillArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{logging, out};
 use crate::drill::{Drill, EngineCall, Reporter, is_after_stop};
+use crate::error::Exit;
 use crate::linux::process::privilege::sudo_user;
 use crate::record::{self, Event, Record, RunResult, Stamped};
 
@@ -33,16 +33,16 @@ struct NeedsEngine(EngineCall);
 
 impl std::error::Error for NeedsEngine {}
 
-pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -> Result<Exit> {
     let needed: NeedsEngine = match attempt(selection, args, None, json) {
-        Ok(code) => return Ok(code),
+        Ok(exit) => return Ok(exit),
         Err(error) => error.downcast()?,
     };
     out::note(&format!("{needed}, so drill starts again with that engine"));
     attempt(selection, args, Some(needed.0), json)
 }
 
-fn attempt(selection: &Selection, args: &DrillArgs, seen: Option<EngineCall>, json: bool) -> Result<ExitCode> {
+fn attempt(selection: &Selection, args: &DrillArgs, seen: Option<EngineCall>, json: bool) -> Result<Exit> {
     let options = options::common(selection, args)?;
     if args.etcd.is_some() {
         return etcd::run(selection, args, options, seen, json);
@@ -53,7 +53,7 @@ fn attempt(selection: &Selection, args: &DrillArgs, seen: Option<EngineCall>, js
     peer::run(selection, args, options, json)
 }
 
-fn run_and_report(drill: Drill, args: &DrillArgs, cancel: &CancelToken, json: bool) -> Result<ExitCode> {
+fn run_and_report(drill: Drill, args: &DrillArgs, cancel: &CancelToken, json: bool) -> Result<Exit> {
     let record = Record::open(args.out.as_deref(), sudo_user()?, progress(EtcdProgress::new(&drill)))?;
     let reporter = Arc::new(Reporter::new(&drill, args.out.clone()));
     let shared = Arc::clone(&reporter);
@@ -76,7 +76,7 @@ fn run_and_report(drill: Drill, args: &DrillArgs, cancel: &CancelToken, json: bo
         out::print_verdicts(false, &reporter.text(&record.events(), ended.outcome, &location))?;
     }
     ended.error.map_or(written, Err)?;
-    Ok(if ended.outcome == RunResult::Passed { ExitCode::SUCCESS } else { ExitCode::from(3) })
+    Ok(if ended.outcome == RunResult::Passed { Exit::Success } else { Exit::Unmet })
 }
 
 /// Returns an event handler that reports on stderr. A terminal shows the phase of a round beside a spinner; other

@@ -1,6 +1,5 @@
 //! `playdead drill PEER`: gets the privileges for its targets, and validates its faults.
 
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -13,7 +12,7 @@ use crate::cli::commands::run::dry_run::{self, Heading};
 use crate::cli::selection::Selection;
 use crate::cli::{child, privileges};
 use crate::drill::{Containers, DRILL_NAME, Drill, Options, PeerDrill, PeerOptions, Setup};
-use crate::error::Usage;
+use crate::error::{Exit, Usage};
 use crate::ops::{self, Credentials};
 use crate::session::sudo;
 
@@ -27,7 +26,7 @@ pub(super) fn peer_options(args: &DrillArgs) -> Result<PeerOptions> {
     })
 }
 
-pub(super) fn run(selection: &Selection, args: &DrillArgs, options: Options, json: bool) -> Result<ExitCode> {
+pub(super) fn run(selection: &Selection, args: &DrillArgs, options: Options, json: bool) -> Result<Exit> {
     let peer = peer_options(args)?;
     peer.check(&options, &selection.cluster).map_err(Usage)?;
     let privilege = child::privilege(args.user.as_deref(), args.privileged)?;

@@ -1,6 +1,5 @@
 //! `playdead drill --server`: the user's own server, with one copy of the service or with two.
 
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -17,7 +16,7 @@ use crate::cli::selection::Selection;
 use crate::drill::{
     Containers, DRILL_NAME, Drill, EngineCall, Labs, LeadersDrill, Options, ServerDrill, ServerOptions, service_node,
 };
-use crate::error::Usage;
+use crate::error::{Exit, Usage};
 use crate::fault::{PeerSpec, ProgramScope};
 use crate::id::ProcessId;
 use crate::lab::Role;
@@ -31,7 +30,7 @@ pub(super) fn run(
     mut options: Options,
     seen: Option<EngineCall>,
     json: bool,
-) -> Result<ExitCode> {
+) -> Result<Exit> {
     if !options.selectors.is_empty() || selection.file.as_ref().is_some_and(|file| !file.is_found) {
         bail!(Usage("--server starts COMMAND in a private lab, so it takes neither a target nor nodes".into()));
     }
@@ -45,8 +44,8 @@ pub(super) fn run(
     if args.dry_run {
         // A dry run calls no engine.
         (service_containers, server_containers) = Default::default();
-    } else if let Some(code) = repeat_as_root("--server", "a private lab")? {
-        return Ok(code);
+    } else if let Some(exit) = repeat_as_root("--server", "a private lab")? {
+        return Ok(exit);
     } else {
         remove_abandoned(&privilege, &[&service_containers, &server_containers]);
         prepare_for_labs(args, &mut options, &[&service_containers, &server_containers]);
@@ -80,7 +79,7 @@ fn place_service(args: &DrillArgs, options: &mut Options) {
 }
 
 /// There are no rules to show, because the lab does not exist.
-fn print_rounds(drill: &Drill, json: bool) -> Result<ExitCode> {
+fn print_rounds(drill: &Drill, json: bool) -> Result<Exit> {
     let mut listing = DryRun::default();
     for title in drill.titles() {
         listing.add_round(title, Duration::ZERO);

@@ -1,17 +1,16 @@
 //! `--dry-run`. Its text must stay valid input for `nft -f`, so everything but the rules is a comment or a note.
 
-use std::process::ExitCode;
-
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use crate::cli::args::CommitArgs;
 use crate::cli::out;
+use crate::error::Exit;
 use crate::fault::{Kind, Lifetime, ProgramScope};
 use crate::ops::{self, Injection, Planned, Prepared};
 use crate::render::{fault, flap};
 
-pub(super) fn run(mut prepared: Prepared, injection: &Injection, args: &CommitArgs, json: bool) -> Result<ExitCode> {
+pub(super) fn run(mut prepared: Prepared, injection: &Injection, args: &CommitArgs, json: bool) -> Result<Exit> {
     if args.at.is_some() {
         ensure!(!prepared.is_remote(), ops::no_start_time());
         prepared.validate()?;
@@ -28,7 +27,7 @@ pub(super) fn run(mut prepared: Prepared, injection: &Injection, args: &CommitAr
     } else {
         out::print(&text(&planned))?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(Exit::Success)
 }
 
 /// Why `nft -f` would not reproduce the fault.

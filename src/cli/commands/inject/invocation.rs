@@ -3,7 +3,6 @@
 //! A fault that cannot be announced is rolled back, because the user could not heal it.
 
 use std::ffi::OsStr;
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -16,6 +15,7 @@ use crate::cli::args::CommitArgs;
 use crate::cli::child::Command;
 use crate::cli::{logging, out, privileges, start_time};
 use crate::cluster::Cluster;
+use crate::error::Exit;
 use crate::fault::{HitCheck, Note, time};
 use crate::inject::{Cause, FaultHandle, FlapEvent, HealedFault, Injected, Sockets, Verdict};
 use crate::linux::process::signals::{Signals, WAKE, is_terminating, signal_own_process};
@@ -59,7 +59,7 @@ impl<'a> Invocation<'a> {
         Ok(Self { executor, injection, args, command, seed: None, then: None, local_only: None, json, notes })
     }
 
-    pub(super) fn run(&self) -> Result<ExitCode> {
+    pub(super) fn run(&self) -> Result<Exit> {
         if self.args.dry_run {
             return dry_run::run(self.prepare()?, &self.injection, self.args, self.json);
         }
@@ -73,7 +73,7 @@ impl<'a> Invocation<'a> {
         }
     }
 
-    fn run_alone(&self) -> Result<ExitCode> {
+    fn run_alone(&self) -> Result<Exit> {
         if let Some(after) = self.args.after {
             out::note(&format!("injecting the fault in {}", time::text(after)));
             std::thread::sleep(after);
@@ -93,12 +93,12 @@ impl<'a> Invocation<'a> {
         // Without a command, healing is the usual end.
         evidence.early_ends.retain(|end| end.cause != Cause::Interrupted);
         if !evidence.verdict().fails(self.args.requires_hits()) {
-            return Ok(ExitCode::SUCCESS);
+            return Ok(Exit::Success);
         }
         if evidence.verdict() == Verdict::Untested {
             out::warnings(&evidence.explain(&fault.name));
         }
-        Ok(3.into())
+        Ok(Exit::Unmet)
     }
 
     fn plan(&self) -> Result<Prepared> {
@@ -226,12 +226,12 @@ impl<'a> Invocation<'a> {
 }
 
 /// A host that the fault has cut off cannot confirm its commit, and so may not have the rules.
-fn check_commits(injected: &Injected, args: &CommitArgs) -> ExitCode {
-    let Some(host) = injected.hosts.iter().find(|host| host.committed_ms.is_none()) else { return ExitCode::SUCCESS };
+fn check_commits(injected: &Injected, args: &CommitArgs) -> Exit {
+    let Some(host) = injected.hosts.iter().find(|host| host.committed_ms.is_none()) else { return Exit::Success };
     if args.strict {
         out::error(&format!("{} did not confirm the fault, which --strict requires", host.node));
     } else if args.allow_lockout {
-        return ExitCode::SUCCESS;
+        return Exit::Success;
     } else {
         out::error(&format!(
             "{} did not confirm the fault, which cuts the login to it; spare that connection, or accept this with \
@@ -239,7 +239,7 @@ fn check_commits(injected: &Injected, args: &CommitArgs) -> ExitCode {
             host.node
         ));
     }
-    3.into()
+    Exit::Unmet
 }
 
 fn choose_executor(cluster: &Arc<Cluster>, injection: &Injection, args: &CommitArgs) -> Result<Executor> {

@@ -6,8 +6,6 @@ mod invocation;
 mod notes;
 mod with_command;
 
-use std::process::ExitCode;
-
 use anyhow::{Result, bail};
 
 use self::invocation::Invocation;
@@ -15,7 +13,7 @@ use crate::cli::args::{CommitArgs, FaultCommand, PartitionArgs, TlsArgs};
 use crate::cli::child;
 use crate::cli::selection::Selection;
 use crate::cluster::{Cluster, Role};
-use crate::error::Usage;
+use crate::error::{Exit, Usage};
 use crate::fault::{FaultRequest, Kind, Loss, LossScope, ProgramScope};
 use crate::ops::{self, Subject, TargetSelector};
 
@@ -23,7 +21,7 @@ pub(in crate::cli) fn fault(
     selection: &Selection,
     &FaultCommand { kind, args, then }: &FaultCommand,
     json: bool,
-) -> Result<ExitCode> {
+) -> Result<Exit> {
     let mut args = args.clone();
     if kind.needs_holder() {
         args.commit.imply_hold();
@@ -78,7 +76,7 @@ fn uses_seed(kind: Kind, roles: &[Role], commit: &CommitArgs) -> bool {
         || (!roles.is_empty() && commit.seed.is_some())
 }
 
-pub(in crate::cli) fn partition(selection: Selection, args: &PartitionArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn partition(selection: Selection, args: &PartitionArgs, json: bool) -> Result<Exit> {
     if args.tls != TlsArgs::default() && !args.kube.is_given() {
         bail!(Usage("--cacert, --cert and --key apply only to --kube; for nodes, set them in the nodes file".into()));
     }

@@ -1,7 +1,6 @@
 //! Runs COMMAND with a fault that may begin later (`--after`) and end earlier (`--for`) than the command.
 
 use std::io::{self, IsTerminal};
-use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -12,7 +11,7 @@ use super::invocation::Invocation;
 use crate::cli::child::{Command, Running};
 use crate::cli::privileges::is_other_namespace;
 use crate::cli::{logging, out};
-use crate::error::{NOT_EXECUTABLE, NOT_FOUND};
+use crate::error::{Exit, NOT_EXECUTABLE, NOT_FOUND};
 use crate::fault::{Kind, ProgramScope};
 use crate::inject::{Cause, EarlyEnd, FaultEvidence, HealedFault, Verdict};
 use crate::linux::process::signals::{CTRL_C_CODE, Signals, is_terminating, is_wake};
@@ -27,7 +26,7 @@ const HUSH_NEEDS_STOP: &str =
     "hush has hits only after the server has stopped; stop it during the fault, e.g. with --then";
 
 impl Invocation<'_> {
-    pub(super) fn run_command(&self, command: &Command) -> Result<ExitCode> {
+    pub(super) fn run_command(&self, command: &Command) -> Result<Exit> {
         if let Some(after) = self.args.after {
             return self.inject_after(after, command);
         }
@@ -39,7 +38,7 @@ impl Invocation<'_> {
     }
 
     /// Starts the command first.
-    fn inject_after(&self, delay: Duration, command: &Command) -> Result<ExitCode> {
+    fn inject_after(&self, delay: Duration, command: &Command) -> Result<Exit> {
         let mut signals = Signals::catch()?;
         let mut running = self.start_command(command)?;
 
@@ -67,7 +66,7 @@ impl Invocation<'_> {
     }
 
     /// Heals at the planned end, when the command exits, at the first terminating signal, or for a replacement.
-    fn finish_command(&self, mut running: Running, mut fault: HeldFault, mut signals: Signals) -> Result<ExitCode> {
+    fn finish_command(&self, mut running: Running, mut fault: HeldFault, mut signals: Signals) -> Result<Exit> {
         let mut is_reported = false;
         let exit = loop {
             let exit = running.wait_until(&mut signals, fault.next_wake(), |origin| {
@@ -93,7 +92,7 @@ impl Invocation<'_> {
 
         let healed = self.report_end(&mut fault)?;
         self.report_verdict(&fault.name, &healed, code, early_heal);
-        Ok(self.exit_code(code, &healed.evidence))
+        Ok(self.exit(code, &healed.evidence))
     }
 
     /// `code` is the command's exit code.
@@ -153,11 +152,17 @@ impl Invocation<'_> {
     }
 
     /// The command's own failure takes precedence.
-    fn exit_code(&self, code: u8, evidence: &FaultEvidence) -> ExitCode {
-        if code == 0 && evidence.verdict().fails(self.args.requires_hits()) { 3 } else { code }.into()
+    fn exit(&self, code: u8, evidence: &FaultEvidence) -> Exit {
+        if code != 0 {
+            Exit::PassedOn(code)
+        } else if evidence.verdict().fails(self.args.requires_hits()) {
+            Exit::Unmet
+        } else {
+            Exit::Success
+        }
     }
 
-    fn report_no_injection(&self, code: u8, is_interrupted: bool) -> ExitCode {
+    fn report_no_injection(&self, code: u8, is_interrupted: bool) -> Exit {
         if is_interrupted {
             out::error("warning: a signal arrived before the fault was injected, so nothing was tested");
         } else if !matches!(code, NOT_EXECUTABLE | NOT_FOUND) {
@@ -166,7 +171,7 @@ impl Invocation<'_> {
                  --after",
             );
         }
-        self.exit_code(code, &FaultEvidence::default())
+        self.exit(code, &FaultEvidence::default())
     }
 }
 

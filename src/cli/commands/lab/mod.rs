@@ -6,7 +6,7 @@ mod show;
 
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::cleanup::verb::Verb;
 use crate::cli::args::{LabArgs, LabVerb, Nodes, UpArgs};
 use crate::cli::out;
 use crate::cluster;
-use crate::error::{Missing, NOT_EXECUTABLE, NOT_FOUND};
+use crate::error::{Exit, Missing, NOT_EXECUTABLE, NOT_FOUND};
 use crate::lab::{self, DEFAULT_NAME, Layout, Node, Options};
 use crate::linux::remedy;
 use crate::linux::rights::{Capability, Rights};
@@ -26,7 +26,7 @@ use crate::linux::thread::at_once;
 /// A member without a quorum takes a second to report it; `lab status` does not wait that long.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(900);
 
-pub(in crate::cli) fn run(args: &LabArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(args: &LabArgs, json: bool) -> Result<Exit> {
     // Without `CAP_SYS_ADMIN`, every node would appear dead.
     if !Rights::read()?.has(Capability::SysAdmin) {
         let problem = "lab needs CAP_SYS_ADMIN to enter network namespaces";
@@ -52,7 +52,7 @@ pub(in crate::cli) fn run(args: &LabArgs, json: bool) -> Result<ExitCode> {
     }
 }
 
-fn run_up(args: &UpArgs, name: &str, json: bool) -> Result<ExitCode> {
+fn run_up(args: &UpArgs, name: &str, json: bool) -> Result<Exit> {
     let broken = args.etcd_flag.iter().find(|flag| flag.contains('\n'));
     ensure!(broken.is_none(), "--etcd-flag must not contain a newline");
     let options = Options {
@@ -74,12 +74,12 @@ fn run_up(args: &UpArgs, name: &str, json: bool) -> Result<ExitCode> {
 }
 
 /// Removes only the named or default lab, so that a second `down` cannot remove another.
-fn run_down(name: &str, purge: bool, json: bool) -> Result<ExitCode> {
+fn run_down(name: &str, purge: bool, json: bool) -> Result<Exit> {
     let removed = lab::down(name, purge)?;
     show::removed(name, &removed).print(json)
 }
 
-fn run_status(lab: Option<&str>, json: bool) -> Result<ExitCode> {
+fn run_status(lab: Option<&str>, json: bool) -> Result<Exit> {
     let labs = match lab {
         Some(name) => vec![lab::choose(Some(name))?],
         None => lab::labs(),
@@ -95,7 +95,7 @@ fn run_status(lab: Option<&str>, json: bool) -> Result<ExitCode> {
 
 /// Replaces this process with the command. `execve` keeps the calling thread's namespaces, so signals and the exit code
 /// need no forwarding.
-fn exec(node: &Node, command: &[String]) -> Result<ExitCode> {
+fn exec(node: &Node, command: &[String]) -> Result<Exit> {
     let [program, arguments @ ..] = command else { bail!("lab exec needs a command after --") };
     let ns = node.namespace()?;
     let mut command = Command::new(program);
@@ -106,11 +106,11 @@ fn exec(node: &Node, command: &[String]) -> Result<ExitCode> {
         _ => (NOT_EXECUTABLE, failed.to_string()),
     };
     out::error(&format!("cannot run {program} on {}: {why}", node.name));
-    Ok(ExitCode::from(code))
+    Ok(Exit::PassedOn(code))
 }
 
 /// Acts on all nodes concurrently, so that a quorum is lost or regained at once. Continues after an error.
-fn on_each(nodes: &Nodes, lab: Option<&str>, json: bool, verb: Verb, done: &str) -> Result<ExitCode> {
+fn on_each(nodes: &Nodes, lab: Option<&str>, json: bool, verb: Verb, done: &str) -> Result<Exit> {
     let nodes = select::nodes(&nodes.nodes, lab, verb)?;
     if nodes.is_empty() {
         out::note(&format!("no node needs `lab {}`", verb.name()));
@@ -119,8 +119,8 @@ fn on_each(nodes: &Nodes, lab: Option<&str>, json: bool, verb: Verb, done: &str)
     let results = at_once(nodes.iter().map(|node| move || verb.apply(node)).collect());
     let pids: Vec<_> =
         nodes.iter().zip(&results).filter_map(|(node, result)| Some((node, *result.as_ref().ok()?))).collect();
-    let code = show::done(done, &pids).print(json)?;
+    let exit = show::done(done, &pids).print(json)?;
     let errors: Vec<_> = results.iter().filter_map(|result| Some(format!("{:#}", result.as_ref().err()?))).collect();
     ensure!(errors.is_empty(), "{}", errors.join("; "));
-    Ok(code)
+    Ok(exit)
 }

@@ -1,13 +1,13 @@
 //! Prints the dry run of a scenario, storm or drill. All three have the same JSON format.
 
 use std::fmt::Write;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
 use serde_json::{Value, json};
 
 use crate::cli::out;
+use crate::error::Exit;
 use crate::fault::time::seconds;
 use crate::mask::mask;
 use crate::ops::PlannedPart;
@@ -23,9 +23,9 @@ pub(in crate::cli::commands) struct Heading<'a> {
     pub(in crate::cli::commands) nodes: &'a [String],
 }
 
-pub(in crate::cli::commands) fn print(heading: &Heading, listing: &DryRun, json: bool) -> Result<ExitCode> {
+pub(in crate::cli::commands) fn print(heading: &Heading, listing: &DryRun, json: bool) -> Result<Exit> {
     out::print(&if json { render::json(&document(heading, listing)) } else { text(heading, listing) })?;
-    Ok(ExitCode::SUCCESS)
+    Ok(Exit::Success)
 }
 
 /// The steps with their times and rules.

@@ -8,7 +8,6 @@ mod stored_step;
 
 use std::ffi::OsString;
 use std::path::Path;
-use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -21,7 +20,7 @@ use crate::cleanup::restore;
 use crate::cli::args::{PlayArgs, RunArgs, StormArgs};
 use crate::cli::selection::{Selection, find_nodes_file};
 use crate::cli::{logging, out};
-use crate::error::Usage;
+use crate::error::{Exit, Usage};
 use crate::fault::Overrides;
 use crate::linux::process::privilege::{Privilege, sudo_user};
 use crate::linux::process::signals::{Signals, is_terminating};
@@ -37,12 +36,12 @@ use crate::shell;
 /// group.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 
-pub(in crate::cli) fn run(selection: &Selection, args: &RunArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: &Selection, args: &RunArgs, json: bool) -> Result<Exit> {
     run_plan(selection, &args.file, None, &args.play, json)
 }
 
 /// Runs a scenario generated from a seed.
-pub(in crate::cli) fn storm(selection: &Selection, args: &StormArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn storm(selection: &Selection, args: &StormArgs, json: bool) -> Result<Exit> {
     let command = Some(shell_command(&args.command)?).filter(|command| !command.is_empty());
     let StormArgs { every, lasts, quiet_end, .. } = *args;
     let storm = Storm { command, node: args.node.clone(), kinds: args.kinds.clone(), every, lasts, quiet_end };
@@ -55,13 +54,7 @@ pub(super) fn shell_command(command: &[OsString]) -> Result<String, Usage> {
     Ok(words.ok_or_else(|| Usage("COMMAND is not valid UTF-8".into()))?.join(" "))
 }
 
-fn run_plan(
-    selection: &Selection,
-    file: &Path,
-    storm: Option<&Storm>,
-    args: &PlayArgs,
-    json: bool,
-) -> Result<ExitCode> {
+fn run_plan(selection: &Selection, file: &Path, storm: Option<&Storm>, args: &PlayArgs, json: bool) -> Result<Exit> {
     let privilege = if args.privileged { Privilege::Kept } else { Privilege::of_caller()? };
     let options = scenario::Options {
         file,
@@ -123,18 +116,18 @@ fn run_plan(
         _ => None,
     });
     Ok(match ended.outcome {
-        RunResult::Passed => ExitCode::SUCCESS,
-        RunResult::Unmet => ExitCode::from(code.unwrap_or(3)),
-        RunResult::Broken | RunResult::Interrupted => ExitCode::FAILURE,
+        RunResult::Passed => Exit::Success,
+        RunResult::Unmet => code.map_or(Exit::Unmet, Exit::PassedOn),
+        RunResult::Broken | RunResult::Interrupted => Exit::Failure,
     })
 }
 
 /// Runs the cleanup process of a scenario, and reports on stderr what it could not restore.
-pub(in crate::cli) fn guard() -> ExitCode {
+pub(in crate::cli) fn guard() -> Exit {
     for error in restore::guard() {
         out::error(&format!("cleanup failed: {error:#}"));
     }
-    ExitCode::SUCCESS
+    Exit::Success
 }
 
 /// Makes terminating signals cancel the returned token instead of killing the process.
@@ -201,7 +194,7 @@ fn report(
     lines.join("\n")
 }
 
-fn print_plan(context: &ScenarioContext, listing: &DryRun, json: bool) -> Result<ExitCode> {
+fn print_plan(context: &ScenarioContext, listing: &DryRun, json: bool) -> Result<Exit> {
     let name = &context.name;
     let seed = context.plan.seed;
     let nodes = context.cluster.names();

@@ -1,5 +1,5 @@
 # An etcd cluster (etcd1 ... etcdN) and an agent on a private network, all with playdead installed. Provisioning the
-# agent tests every fault kind against the members. See docs/do/vagrant.md.
+# agent tests every fault kind against the members. See docs/setup.md#vagrant.
 #
 # Run scripts/package or cargo build --release first, unless the box has a Rust toolchain. Then choose a box:
 #   libvirt     Run scripts/vagrant-box, and then vagrant up --provider libvirt.
@@ -39,7 +39,7 @@ require_box = lambda do |env, machine|
   return if provider == :libvirt && File.file?(own_box_file)
 
   message = <<~TEXT
-    There is no box for the provider #{provider}. To get one (see docs/do/vagrant.md):
+    There is no box for the provider #{provider}. To get one (see docs/setup.md#vagrant):
       - Run scripts/vagrant-box, and then vagrant up --provider libvirt.
       - Or set PLAYDEAD_BOX and PLAYDEAD_BOX_URL to a Debian 12 box of your own.
   TEXT

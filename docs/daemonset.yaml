@@ -1,4 +1,4 @@
-# Runs playdead on every node, for `--kube` and `kubectl exec`. Set the image first. See docs/do/kubernetes.md.
+# Runs playdead on every node, for `--kube` and `kubectl exec`. Set the image first. See docs/clusters.md#kubernetes.
 apiVersion: v1
 kind: Namespace
 metadata:

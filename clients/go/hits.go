@@ -15,7 +15,7 @@ func RequireHits() Option { return Field(requireHitsField, true) }
 // NoRequireHits only logs a warning for such a fault. PLAYDEAD_STRICT=1 in the environment overrides it.
 func NoRequireHits() Option { return Field(requireHitsField, false) }
 
-// outcome is the session's verdict on a fault. See docs/look-up/session.md.
+// outcome is the session's verdict on a fault. See docs/json.md.
 type outcome struct {
 	Name    string
 	Active  bool

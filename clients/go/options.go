@@ -5,7 +5,7 @@ import "time"
 // Option sets a field of a request.
 type Option func(fields map[string]any)
 
-// Field sets any other field that docs/look-up/session.md lists for the request, such as Field("replace", true).
+// Field sets any other field that docs/json.md lists for the request, such as Field("replace", true).
 func Field(name string, value any) Option {
 	return func(fields map[string]any) { fields[name] = value }
 }

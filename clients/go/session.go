@@ -103,7 +103,7 @@ func (s *Session) Close() error {
 	return err
 }
 
-// Inject injects a fault such as "dead-host" or "unreachable:net"; docs/look-up/session.md lists the kinds. Peers use
+// Inject injects a fault such as "dead-host" or "unreachable:net"; docs/json.md lists the kinds. Peers use
 // the command-line syntax: "10.0.0.12", "db1:5432", "10.0.0.0/24", "postgres://app@db1/app". With a Container, Pod,
 // Pid or Netns, the peer Self is that target itself.
 func (s *Session) Inject(kind string, peers []string, options ...Option) (*Fault, error) {
@@ -218,7 +218,7 @@ func (f *Fault) Heal() error {
 	return f.takeVerdict().failure
 }
 
-// Request sends a raw request (see docs/look-up/session.md) and decodes the response's "ok" field into result.
+// Request sends a raw request (see docs/json.md) and decodes the response's "ok" field into result.
 func (s *Session) Request(fields map[string]any, result any, options ...Option) error {
 	for _, option := range options {
 		option(fields)

@@ -87,7 +87,7 @@ impl FromStr for ResolvedScope {
     }
 }
 
-/// An address and port to which a scope's program has sent packets. The fields are documented in docs/look-up/json.md.
+/// An address and port to which a scope's program has sent packets. The fields are documented in docs/json.md.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display)]
 #[display("{endpoint} ({})", proto.name())]
 pub struct Contact {

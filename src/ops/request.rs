@@ -1,4 +1,4 @@
-//! The requests of the operations. Those for `heal`, `renew` and `probe` have the JSON form of docs/look-up/session.md.
+//! The requests of the operations. Those for `heal`, `renew` and `probe` have the JSON form of docs/json.md.
 
 use std::time::Duration;
 

@@ -17,7 +17,7 @@ use crate::inject::{
 };
 use crate::linux::process::table_owner;
 
-/// The fields are documented in docs/look-up/json.md.
+/// The fields are documented in docs/json.md.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct FaultStatus {
     #[serde(flatten)]

@@ -1,4 +1,4 @@
-//! The events of a record. Their fields are documented in `docs/look-up/json.md`.
+//! The events of a record. Their fields are documented in `docs/json.md`.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -24,7 +24,7 @@ pub(crate) struct Stamped {
     pub(crate) event: Event,
 }
 
-/// What happened. `docs/look-up/json.md` says what each field means; those in `_ms` are milliseconds.
+/// What happened. `docs/json.md` says what each field means; those in `_ms` are milliseconds.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub(crate) enum Event {

@@ -1,4 +1,4 @@
-//! The result of one round of a drill. Its fields are documented in `docs/look-up/json.md`.
+//! The result of one round of a drill. Its fields are documented in `docs/json.md`.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Renders planned and injected faults as text and as JSON. The fields are documented in docs/look-up/json.md.
+//! Renders planned and injected faults as text and as JSON. The fields are documented in docs/json.md.
 
 use std::fmt::Display;
 use std::time::Duration;

@@ -54,7 +54,7 @@ fn name_of(edge: Edge) -> &'static str {
     if edge.down { "down" } else { "up" }
 }
 
-/// The fields are listed in `docs/look-up/json.md`.
+/// The fields are listed in `docs/json.md`.
 pub(crate) fn document(name: &str, report: &FlapReport, schedule: &FlapSchedule) -> Value {
     let edge = |transition: &Transition| {
         let planned = ms(transition.edge.at);

@@ -25,7 +25,7 @@ pub(crate) fn render(QuorumReport { snapshot, deadlock, has_timed_out, problems 
     rendered
 }
 
-/// The fields are listed in `docs/look-up/json.md`.
+/// The fields are listed in `docs/json.md`.
 fn document(snapshot: &Snapshot) -> Value {
     json!({
         "format": FORMAT,

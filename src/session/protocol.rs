@@ -32,7 +32,7 @@ pub(crate) enum Request {
     Relay {},
     /// Runs an operation for that playdead. `ops::Call` has the fields.
     Delegate {},
-    /// The `quorum` request of docs/look-up/session.md.
+    /// The `quorum` request of docs/json.md.
     Quorum {},
     /// Returns the version. See `session::version`.
     Capabilities,
@@ -40,7 +40,7 @@ pub(crate) enum Request {
     Strict {},
     /// Returns the findings of `playdead doctor`.
     Doctor,
-    /// One of the other requests in docs/look-up/session.md.
+    /// One of the other requests in docs/json.md.
     #[serde(other)]
     Public,
 }

@@ -11,7 +11,7 @@ use crate::error::Missing;
 /// A digest of the types that cross a session. tests/unprivileged/protocol.rs computes it.
 const PROTOCOL: u32 = 0x2526_0aea;
 
-/// Listed in docs/look-up/session.md, for clients.
+/// Listed in docs/json.md, for clients.
 const CAPABILITIES: [&str; 12] = [
     "doctor",
     "extended-checks",

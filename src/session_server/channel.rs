@@ -42,7 +42,7 @@ pub(super) enum Input<Request = Result<Map<String, Value>, Usage>> {
 
 #[derive(PartialEq, Eq)]
 enum ErrorFormat {
-    /// The fields of docs/look-up/session.md.
+    /// The fields of docs/json.md.
     Public,
     WithRemedy,
 }

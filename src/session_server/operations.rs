@@ -1,4 +1,4 @@
-//! The requests in docs/look-up/session.md.
+//! The requests in docs/json.md.
 
 use anyhow::{Result, ensure};
 use serde::Deserialize;

@@ -25,7 +25,7 @@ pub(super) struct OutcomeRequest {
 }
 
 impl OutcomeRequest {
-    /// The fields are documented in docs/look-up/session.md.
+    /// The fields are documented in docs/json.md.
     pub(super) fn reply(&self, fault: &Keyed, evidence: &FaultEvidence, notes: &[Note], is_active: bool) -> Value {
         let name = &fault.slot.name;
         let verdict = evidence.verdict();

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Runs docs/learn/guide.md as its reader does: in order, in one shell, as a user with sudo.
+# Runs docs/guide.md as its reader does: in order, in one shell, as a user with sudo.
 # An `sh` block must succeed silently. In a `console` block, a command follows `$ ` and continues after a backslash. It
 # must print the lines below it, where `...` stands for any lines.
 
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kit/src/sudo.sh"
 
-GUIDE=$REPOSITORY/docs/learn/guide.md
+GUIDE=$REPOSITORY/docs/guide.md
 # For each command: NNN.command and NNN.shown from the guide, and NNN.printed and NNN.code from the run.
 STEPS=/run/steps
 ETCD_3_5=$REPOSITORY/target/tools/etcd-trixie

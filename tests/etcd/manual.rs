@@ -4,7 +4,7 @@ use testkit::manual::{code_block, code_blocks};
 use testkit::shell::Script;
 
 const README: &str = include_str!("../../README.md");
-const FAULTS_GUIDE: &str = include_str!("../../docs/do/faults.md");
+const FAULTS_GUIDE: &str = include_str!("../../docs/faults.md");
 
 /// The command, exit code and output of each step in a console block. Only a curl error stands for a nonzero code.
 fn steps_of(block: &str) -> Vec<&str> {
@@ -44,7 +44,7 @@ fn example_without_a_server_prints_what_it_shows() {
 /// curl also exits with 28 when the kernel gives up, which `tcp_syn_retries` brings forward to about 15 s.
 #[testkit::slow_test]
 fn the_github_actions_step_fails_only_for_a_client_without_a_timeout() {
-    let mut lines = code_blocks(include_str!("../../docs/do/ci.md"), "yaml").flat_map(str::lines);
+    let mut lines = code_blocks(include_str!("../../docs/setup.md"), "yaml").flat_map(str::lines);
     let command = lines.find_map(|line| line.strip_prefix("- run: ")).unwrap();
     let without_timeout = command.replace("-sm 3", "-s");
     Script::new("tests/etcd/manual.sh", "fails_only_without_a_timeout").args(&[command, &without_timeout]).run();
@@ -52,15 +52,15 @@ fn the_github_actions_step_fails_only_for_a_client_without_a_timeout() {
 
 #[testkit::slow_test]
 fn example_in_the_scenario_guide_passes() {
-    let scenario = code_blocks(include_str!("../../docs/do/scenarios.md"), "toml").next().unwrap();
+    let scenario = code_blocks(include_str!("../../docs/scenarios.md"), "toml").next().unwrap();
     Script::new("tests/etcd/manual.sh", "scenario_passes").args(&[scenario]).run();
 }
 
 /// With several endpoints, `etcdctl put` may finish before it has dialled the faulty one, so the clients contact each.
 #[testkit::slow_test]
 fn lab_examples_reach_their_faults() {
-    let first_example = code_blocks(include_str!("../../docs/do/lab.md"), "sh").next().unwrap();
+    let first_example = code_blocks(include_str!("../../docs/clusters.md"), "sh").next().unwrap();
     let lab_guide = first_example.split_once("etcd-client\n").unwrap().1.replace("sudo ", "");
-    let ci_guide = code_blocks(include_str!("../../docs/do/ci.md"), "sh").last().unwrap();
+    let ci_guide = code_blocks(include_str!("../../docs/setup.md"), "sh").last().unwrap();
     Script::new("tests/etcd/manual.sh", "lab_examples_reach_their_faults").args(&[&lab_guide, ci_guide]).run();
 }

@@ -32,9 +32,9 @@ fn the_python_package_works_with_containers_and_xdist() {
 }
 
 #[test]
-fn the_parallel_example_in_the_scope_guide_passes() {
-    let page = include_str!("../../docs/do/scope.md");
-    let tests = code_block(page, "def test_");
+fn the_parallel_example_in_the_readme_passes() {
+    let page = include_str!("../../clients/python/README.md");
+    let tests = code_block(page, "range(8)");
     let server = code_block(page, "pytest -n4").lines().find(|line| line.contains("http.server")).unwrap();
     Script::new("tests/services/python.sh", "run_parallel_example").args(&[tests, server]).run();
 }

@@ -1,4 +1,4 @@
-//! The sidecar recipe of docs/do/migrating.md, on Docker.
+//! The sidecar recipe of docs/migrating.md, on Docker.
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -19,7 +19,7 @@ use testkit::{concurrently, eventually};
 
 use crate::rig::engines::{Machine, OUTSIDE, wait_until_served};
 
-const PAGE: &str = include_str!("../../docs/do/migrating.md");
+const PAGE: &str = include_str!("../../docs/migrating.md");
 const GO_README: &str = include_str!("../../clients/go/README.md");
 
 /// The words of the page's command.

@@ -343,7 +343,7 @@ class Session:
         unwind([partial(give_all, due), *(fault._end for fault in self._faults)], unless_success(aborting_error()))
 
     def request(self, do: str, **fields: Any) -> Any:
-        """Sends a request of docs/look-up/session.md, and returns the `ok` of its answer. `for_` stands for `for`.
+        """Sends a request of docs/json.md, and returns the `ok` of its answer. `for_` stands for `for`.
 
         Raises Error with playdead's message, or with the standard error of a session that has ended.
         """

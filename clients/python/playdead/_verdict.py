@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 __tracebackhide__ = True
 
 Outcome = dict[str, Any]
-"""The reply to `outcome` in docs/look-up/session.md."""
+"""The reply to `outcome` in docs/json.md."""
 Step = Callable[["BaseException | None"], None]
 """Takes the exception that is propagating, if any."""
 

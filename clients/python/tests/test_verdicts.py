@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from playdead import Session
 
-SCOPE_GUIDE = Path(__file__).parents[3] / "docs/do/scope.md"
+README = Path(__file__).parents[1] / "README.md"
 
 PRELUDE = """
 import asyncio, contextlib, socket, sys, unittest
@@ -131,8 +131,8 @@ def test_a_teardown_that_contacts_the_peer_is_no_hit(pytester):
     pytester.runpytest_subprocess().assert_outcomes(failed=1)
 
 
-def test_the_example_of_the_scope_guide_names_a_wrong_port_as_the_cause(pytester):
-    [example] = re.findall(r"```python\n(.*?)```", SCOPE_GUIDE.read_text(), re.DOTALL)
+def test_the_parallel_example_of_the_readme_names_a_wrong_port_as_the_cause(pytester):
+    [example] = re.findall(r"```py\n(.*?)```", README.read_text(), re.DOTALL)
     example = example.replace('hung_process("127.0.0.1:8000"', 'hung_process("127.0.0.1:8001"')
     pytester.makepyfile(example.replace("range(8)", "range(1)"))
     server = [sys.executable, "-u", "-m", "http.server", "-b", "127.0.0.1", "8000"]

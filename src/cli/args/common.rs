@@ -38,7 +38,7 @@ pub(crate) struct PlaceArgs {
     /// probe (without a peer) cover all nodes.
     ///
     /// To resolve node names without this option, playdead loads `$PLAYDEAD_NODES`, or else playdead.toml from this
-    /// directory or a parent. See docs/look-up/nodes-file.md.
+    /// directory or a parent. See docs/clusters.md#nodes-file.
     #[arg(id = "nodes-file", long = "nodes", visible_alias = "compose", value_name = "FILE|DIR")]
     pub(crate) nodes: Option<PathBuf>,
     #[command(flatten)]

@@ -123,7 +123,7 @@ pub(crate) struct FaultArgs {
     /// option matters only for a server that playdead cannot move or that is outside the target.
     ///
     /// The ports replace the default guess, e.g. 2379 for Patroni's connections to etcd. The guess uses the server's
-    /// user or open connections, or the ports in PEER if the server is not visible. See docs/do/faults.md.
+    /// user or open connections, or the ports in PEER if the server is not visible. See docs/faults.md.
     #[arg(long, value_name = "PORT", num_args = 1.., value_parser = ListParser(parse_list::<Ports>))]
     #[arg(help_heading = FILTERS, hide_short_help = true)]
     pub(crate) connects_to: Option<Vec<List<Ports>>>,

@@ -7,7 +7,7 @@ pub(crate) struct HitArgs {
     /// Do not fail if the fault had no hits or ended early.
     ///
     /// By default, playdead exits with 3 unless the fault lasted as planned and a program ran into it (see
-    /// docs/understand/verdicts.md). With this option, a later `playdead heal` does not judge the fault either. If
+    /// docs/verdicts.md). With this option, a later `playdead heal` does not judge the fault either. If
     /// playdead itself failed to keep the fault active, it still exits with 3.
     #[arg(long, overrides_with = "require_hits")]
     no_require_hits: bool,

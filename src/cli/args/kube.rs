@@ -12,7 +12,7 @@ pub(crate) struct KubeArgs {
     /// Use Kubernetes pods as nodes, e.g. sts/etcd or app=etcd.
     ///
     /// Takes TYPE/NAME or a label selector, and can be repeated. playdead calls your kubectl. As root on the pods' node,
-    /// it enters them directly; otherwise it needs its DaemonSet. See docs/do/kubernetes.md.
+    /// it enters them directly; otherwise it needs its DaemonSet. See docs/clusters.md#kubernetes.
     #[arg(long, value_name = "WORKLOAD", conflicts_with = "nodes-file", value_parser = NonEmpty::new())]
     pub(crate) kube: Vec<String>,
     /// Context for --kube [default: kubectl's current context].

@@ -280,7 +280,7 @@ Examples:
     /// QUORUM: the health check confirms a quorum (for etcd, with a linearizable read).
     ///
     /// The supported checks are etcd, zookeeper, consul, cockroachdb, patroni, nats, redis-sentinel, tcp, http and
-    /// command; see docs/look-up/nodes-file.md. Credentials are read from `ETCDCTL_USER` and `ETCDCTL_PASSWORD` for
+    /// command; see docs/clusters.md#nodes-file. Credentials are read from `ETCDCTL_USER` and `ETCDCTL_PASSWORD` for
     /// etcd, from `CONSUL_HTTP_TOKEN` for consul, and from `REDISCLI_AUTH` or `VALKEYCLI_AUTH` for redis-sentinel.
     #[command(after_help = "Examples:
   playdead quorum --wait 30s --nodes cluster.toml
@@ -353,7 +353,7 @@ Examples:
     /// Serve JSON requests on stdin and stdout.
     ///
     /// Client libraries and remote nodes use this protocol. Each request and response is one line; see
-    /// docs/look-up/session.md. Faults without a lease are healed when the session ends, even by SIGKILL. Requests
+    /// docs/json.md. Faults without a lease are healed when the session ends, even by SIGKILL. Requests
     /// cannot make root run programs or open paths that the caller chooses, unless root itself sets
     /// `PLAYDEAD_TRUST_CLIENT=1`.
     #[command(after_help = "Examples:

@@ -53,7 +53,7 @@ pub(crate) struct PartitionArgs {
     /// Nodes file, or Docker Compose directory or file.
     ///
     /// By default, playdead loads `$PLAYDEAD_NODES`, or else playdead.toml from this directory or a parent. See
-    /// docs/look-up/nodes-file.md.
+    /// docs/clusters.md#nodes-file.
     #[arg(id = "nodes-file", long = "nodes", visible_alias = "compose", value_name = "FILE|DIR")]
     pub(crate) nodes: Option<PathBuf>,
     #[command(flatten)]

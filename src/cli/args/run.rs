@@ -15,13 +15,13 @@ const NO_HITS_HELP: &str = "Do not fail if a network fault had no hits or ended 
 const NO_HITS_LONG_HELP: &str = "Do not fail if a network fault had no hits or ended early
 
 By default, the run then exits with 3. Hits are the traffic of programs, including the members' heartbeats (see \
-docs/understand/verdicts.md). This option also allows a command without a route to the lab. It overrides \
+docs/verdicts.md). This option also allows a command without a route to the lab. It overrides \
 `require-hits` in a scenario file, but not the option of a step.";
 
 #[derive(Debug, Clone, Args)]
 #[command(mut_args(strict::described(strict::RUN)))]
 pub(crate) struct RunArgs {
-    /// Scenario in TOML format (see docs/look-up/scenario-file.md).
+    /// Scenario in TOML format (see docs/scenarios.md).
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
     #[command(flatten)]
@@ -45,7 +45,7 @@ pub(crate) struct PlayArgs {
     /// Nodes file, or Docker Compose directory or file.
     ///
     /// Nodes defined in a scenario file take precedence. By default, playdead loads `$PLAYDEAD_NODES`, or else
-    /// playdead.toml from this directory or a parent. See docs/look-up/nodes-file.md.
+    /// playdead.toml from this directory or a parent. See docs/clusters.md#nodes-file.
     #[arg(id = "nodes-file", long = "nodes", visible_alias = "compose", value_name = "FILE|DIR")]
     pub(crate) nodes: Option<PathBuf>,
     #[command(flatten)]

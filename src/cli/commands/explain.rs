@@ -83,7 +83,7 @@ impl Topic {
         Some(Self { name: kind.name(), text: text.into(), examples, symptoms: Err(symptoms) })
     }
 
-    /// The fields are listed in `docs/look-up/json.md`. Without fixed symptoms, there are no probes.
+    /// The fields are listed in `docs/json.md`. Without fixed symptoms, there are no probes.
     fn document(&self) -> Value {
         let probes = self.symptoms.iter().flat_map(|expect| Probe::ALL.map(|probe| outcomes(*expect, probe)));
         let peers = self.examples.iter().take(1).flat_map(|fault| &fault.peers);

@@ -11,7 +11,7 @@
 //!    `server/settings.rs` and `IMAGES` in `source/detect.rs`.
 //! 5. Test against a real server in `tests/services/systems.sh` and `tests/services/rig/systems.sh`, and add its
 //!    package to `scripts/provision`.
-//! 6. Update `docs/look-up/nodes-file.md` and the help of `quorum`.
+//! 6. Update `docs/clusters.md#nodes-file` and the help of `quorum`.
 
 mod answer;
 mod consul;

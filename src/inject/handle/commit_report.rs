@@ -43,7 +43,7 @@ pub(crate) struct CommitResult {
     pub(crate) replaced: Vec<(Name, Packets)>,
 }
 
-/// The fields are documented in docs/look-up/json.md.
+/// The fields are documented in docs/json.md.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct HostCommit {
     pub(crate) node: String,

@@ -1,4 +1,4 @@
-//! A fault as a JSON document. The fields are listed in `docs/look-up/json.md`.
+//! A fault as a JSON document. The fields are listed in `docs/json.md`.
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};

@@ -40,7 +40,7 @@ impl Severity {
     }
 }
 
-/// One line of the report. The fields are documented in docs/look-up/json.md.
+/// One line of the report. The fields are documented in docs/json.md.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Finding {
     pub(crate) place: String,

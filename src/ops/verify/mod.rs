@@ -59,7 +59,7 @@ pub(crate) struct VerifyReport {
     pub(crate) errors: Vec<Error>,
 }
 
-/// The fields are documented in docs/look-up/json.md.
+/// The fields are documented in docs/json.md.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FaultVerdict {
     /// The status before probing.

@@ -1,4 +1,4 @@
-//! A scenario as its author wrote it in TOML. Its fields are documented in `docs/look-up/scenario-file.md`.
+//! A scenario as its author wrote it in TOML. Its fields are documented in `docs/scenarios.md`.
 
 pub(super) mod alias;
 pub(super) mod describe;

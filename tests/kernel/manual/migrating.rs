@@ -1,4 +1,4 @@
-//! Runs the commands and iptables rules of docs/do/migrating.md. `tests/services/sidecar.rs` runs its last section.
+//! Runs the commands and iptables rules of docs/migrating.md. `tests/services/sidecar.rs` runs its last section.
 
 use std::io::ErrorKind::{self, ConnectionRefused, ConnectionReset, HostUnreachable, PermissionDenied, TimedOut};
 use std::io::{Read, Write};
@@ -16,7 +16,7 @@ use testkit::process::Background;
 use testkit::shell::Script;
 use testkit::{DEADLINE, concurrently, eventually};
 
-const PAGE: &str = include_str!("../../../docs/do/migrating.md");
+const PAGE: &str = include_str!("../../../docs/migrating.md");
 const CLIENT: [u8; 4] = [10, 0, 0, 1];
 const DB: [u8; 4] = [10, 0, 0, 2];
 const PORT: u16 = 5432;

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the examples that migrating.rs finds in docs/do/migrating.md.
+# Runs the examples that migrating.rs finds in docs/migrating.md.
 
 source "$TESTS/kit/src/cluster.sh"
 

@@ -10,8 +10,8 @@ use testkit::manual::code_blocks;
 
 use super::page::{code_spans, pages, path, prose, read, rows};
 
-const SCENARIO_PAGE: &str = "docs/look-up/scenario-file.md";
-const NODES_PAGE: &str = "docs/look-up/nodes-file.md";
+const SCENARIO_PAGE: &str = "docs/scenarios.md";
+const NODES_PAGE: &str = "docs/clusters.md";
 const STEP: &str = "steps = [{ KEYS }]";
 const CONDITION: &str = "steps = [{ wait = { KEYS } }]";
 const NODE: &str = "steps = [{ sleep = '1s' }]\nnodes.a = { netns = 'a', client-port = 1, KEYS }";
@@ -86,7 +86,7 @@ fn nodes_page_has_the_keys_of_a_node() {
         accepted.insert(tried_key(NODE, key, ""));
     }
     accepted.insert(tried_key(NODE, "check.http.leader", "check.http.quorum = '/',"));
-    assert_same(&documented_keys(NODES_PAGE, |heading| heading != "Top-level keys"), &accepted);
+    assert_same(&documented_keys(NODES_PAGE, |_| true), &accepted);
 }
 
 #[test]

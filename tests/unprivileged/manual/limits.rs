@@ -1,4 +1,4 @@
-//! Compares every size and timeout in docs/look-up/limits.md with the constant that sets it.
+//! Compares every size in docs/verdicts.md with the constant that sets it.
 //!
 //! The constants are private, so the test reads them from the source. Numbers are in bytes, milliseconds or bit/s.
 
@@ -34,17 +34,6 @@ const ROWS: &[(&str, &[&str])] = &[
     ("junit.xml", &["record/excerpts.rs MAX_EXCERPT_BYTES", "record/excerpts.rs MAX_TOTAL_BYTES"]),
     ("work/", &["recorded_run/work_files.rs MAX_FILES", "recorded_run/work_files.rs MAX_BYTES"]),
     ("drill's client", &["drill/service/output.rs MAX_LINE_BYTES", "drill/service/transcript.rs MAX_TRANSCRIPT_BYTES"]),
-    ("is a pipe", &["linux/file.rs PIPE_TIMEOUT"]),
-    ("Waiting for a leader", &["cluster/health/role.rs ELECTION_TIMEOUT"]),
-    ("readiness check", &["scenario/steps/restart.rs READY_CHECK_TIMEOUT"]),
-    ("node's commands", &["cleanup/job.rs NODE_COMMAND_TIMEOUT", "scenario/steps/pick.rs COMMAND_TIMEOUT"]),
-    ("SIGTERM and SIGKILL", &["cleanup/timeouts.rs TERM_GRACE_PERIOD"]),
-    ("Logging in", &["cluster/remote.rs LOGIN_TIMEOUT", "ops/remote/login.rs PREPARE_TIMEOUT"]),
-    ("remote host's reply", &["session/client.rs REPLY_TIMEOUT", "ops/remote/fault.rs COMMIT_TIMEOUT"]),
-    ("lease of a held", &["ops/remote/node_fault.rs HELD_LEASE", "ops/remote/node_fault.rs RENEW_INTERVAL"]),
-    ("query to docker", &["linux/container/engine_proxy.rs QUERY_TIMEOUT"]),
-    ("starting a container", &["linux/container/control.rs COMMAND_TIMEOUT"]),
-    ("kubectl query", &["cluster/kube/kubectl.rs TIMEOUT"]),
 ];
 
 /// The value of a constant in [`ROWS`], or both ends if it is a range.
@@ -101,10 +90,10 @@ fn factor(unit: &str) -> u64 {
 }
 
 #[test]
-fn sizes_and_timeouts_are_those_of_the_code() {
+fn sizes_are_those_of_the_code() {
     let quantity = Regex::new("([0-9][0-9,]*) ?([A-Za-z]*)").unwrap();
-    let mut unchecked = rows(&path("docs/look-up/limits.md"));
-    unchecked.retain(|row| ["Limit", "Timeout", "Time limit"].contains(&row.columns[1].as_str()));
+    let mut unchecked = rows(&path("docs/verdicts.md"));
+    unchecked.retain(|row| row.columns[1] == "Limit");
 
     for (words, constants) in ROWS {
         let index = unchecked.iter().position(|row| row.cells[0].contains(words));

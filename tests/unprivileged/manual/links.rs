@@ -40,13 +40,11 @@ fn links_lead_to_existing_files_and_headings() {
 }
 
 #[test]
-fn readme_links_to_the_index_and_the_index_to_every_page() {
-    assert!(relative_links(&path("README.md")).contains(&"docs/README.md".to_owned()));
-
-    let index = path("docs/README.md");
+fn readme_links_to_every_page() {
+    let index = path("README.md");
     let linked: Vec<_> = relative_links(&index).iter().map(|link| index.with_file_name(link)).collect();
     for page in pages("docs") {
-        assert!(page == index || linked.contains(&page), "{}", page.display());
+        assert!(linked.contains(&page), "{}", page.display());
     }
 }
 

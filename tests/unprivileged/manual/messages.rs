@@ -10,7 +10,7 @@ fn troubleshooting_headings_are_in_the_source() {
     let comment_or_continuation = Regex::new(r"(?m)^ *//.*|\\\n *").unwrap();
     let code = comment_or_continuation.replace_all(&source, "");
 
-    let page = prose(&path("docs/understand/troubleshooting.md"));
+    let page = prose(&path("docs/troubleshooting.md"));
     let messages: Vec<_> = page.lines().filter(|line| line.starts_with('#')).flat_map(code_spans).collect();
     assert_ne!(messages, [] as [&str; 0]);
     for message in messages {

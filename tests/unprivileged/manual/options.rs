@@ -10,8 +10,6 @@ use crate::help::{accepted_options, stdout, subcommands};
 /// Options of other programs that the text names without their command.
 const FOREIGN_OPTIONS: [&str; 8] =
     ["--NAME", "--cap-add", "--device", "--endpoints", "--preserve-env", "--provider", "--rm", "--unsafe-no-fsync"];
-/// Options of `docker run`, which only the page about images names.
-const ENGINE_OPTIONS: [&str; 6] = ["--env-file", "--health-*", "--network", "--no-healthcheck", "--pull", "--restart"];
 
 /// The long options before the end of playdead's own arguments.
 fn options_in(arguments: &str) -> Vec<&str> {
@@ -62,8 +60,7 @@ fn text_names_only_existing_options() {
         }
         let text = prose(&page);
         for option in code_spans(&text).filter(|span| span.starts_with("--")).flat_map(options_in) {
-            let is_engine_option = page.ends_with("etcd-image.md") && ENGINE_OPTIONS.contains(&option);
-            if !known.contains(option) && !is_engine_option {
+            if !known.contains(option) {
                 unknown.push(format!("{}: {option}", page.display()));
             }
         }

@@ -1,4 +1,4 @@
-//! The rules that fail a round. `docs/look-up/etcd-rounds.md` lists them, so change both.
+//! The rules that fail a round. `docs/drills.md` summarizes them, so change both.
 //!
 //! The service's usual pace is no limit. It may slow down as long as it meets the limits that the user has set.
 

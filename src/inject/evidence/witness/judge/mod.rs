@@ -22,7 +22,7 @@
 //! The judge sees only this machine's sockets, so it misses a client on another machine that merely reads a close,
 //! half-closes or has a keepalive timeout. It also misses what the rules do not record: flows beyond 1,024 in one set,
 //! and those on a bridge that was added later to a namespace that forwarded nothing. Any case that wrongly counts as a
-//! hit belongs under "False hits" in `docs/look-up/limits.md`.
+//! hit belongs under "False hits" in `docs/verdicts.md`.
 
 mod closes;
 mod finished;

@@ -1,12 +1,13 @@
 """From checks and drill's rounds to the table. tests/etcd/leader_table.sh runs these tests."""
 
 import json
+import re
 
 import pytest
-from election_table import catalog, measure, page, results
+from election_table import catalog, measure, page, real, results
 from election_table.__main__ import report
-from election_table.catalog import PROGRAMS, ROUNDS, Service
-from election_table.host import count_segments
+from election_table.catalog import PROGRAMS, SERVERS, Service
+from election_table.copies import count_segments
 from election_table.results import Cell, Results, Run
 from election_table.terms import Check, longest_pause, overlap
 from etcd_tables import evidence
@@ -18,7 +19,7 @@ TWO = Run("two-leaders", 4)
 UNSEEN = Run("step-down-unseen")
 IDLE = Run("not-affected")
 UNCONFIRMED = "not confirmed by the real failure"
-VERSIONS = {"etcd": "3.5", "playdead": "0.7"}
+VERSIONS = dict.fromkeys([*SERVERS, "playdead"], "1.0")
 
 
 def checks(answers, duration=0.25):
@@ -56,7 +57,9 @@ def test_a_slow_check_is_no_pause_but_a_late_one_is():
         (Cell([UNSEEN], [OK]), "unknown: the leader's checks time out", None),
         (Cell([IDLE, IDLE], [OK]), "untested: the copy was idle", None),
         (Cell([IDLE, OK], [OK]), "ok", None),
-        (Cell([OK], []), "**untested**", "untested"),
+        (Cell([OK], []), "ok", None),
+        (Cell([TWO], []), "**two leaders**", UNCONFIRMED),
+        (Cell([OK, TWO], [TWO, TWO]), "**two leaders** (drill 1 of 2, real 2 of 2)", None),
         (Cell([], [OK]), "**untested**", "untested"),
     ],
 )
@@ -91,33 +94,79 @@ ESTAB 0 0 10.77.0.21:40003 10.77.0.13:2379 cubic data_segs_in:1"""
     assert count_segments(sockets) == {"etcd1": 0, "etcd2": 23, "etcd3": 1}
 
 
-def test_resuming_adds_only_the_missing_runs(tmp_path):
-    def missing(runs):
-        return [task.method for task in measure.missing_tasks("playdead", ["vault"], ["both-alone"], runs, tmp_path)]
+def missing(records, runs, is_all_real):
+    rounds = ["both-alone", "server-restart"]
+    measurement = measure.Measurement("playdead", ["vault"], rounds, runs, is_all_real, records)
+    return [task.method for method in catalog.METHODS for task in measurement.missing_tasks(method)]
 
-    assert missing(1) == ["drill", "real"]
+
+def test_resuming_adds_only_the_missing_runs(tmp_path):
+    assert missing(tmp_path, 1, is_all_real=True) == ["drill", "real"]
     results.save_run(TWO, tmp_path / "vault/both-alone/drill-1")
-    assert missing(1) == ["real"]
-    assert missing(2) == ["real", "drill", "real"]
+    assert missing(tmp_path, 1, is_all_real=True) == ["real"]
+    assert missing(tmp_path, 2, is_all_real=True) == ["drill", "real", "real"]
+
+
+def test_one_failed_drill_gets_all_its_real_runs(tmp_path):
+    assert missing(tmp_path, 2, is_all_real=False) == ["drill", "drill"]
+    results.save_run(OK, tmp_path / "vault/both-alone/drill-1")
+    assert missing(tmp_path, 2, is_all_real=False) == ["drill"]
+    results.save_run(TWO, tmp_path / "vault/both-alone/drill-2")
+    assert missing(tmp_path, 2, is_all_real=False) == ["real", "real"]
+
+
+def passing_rows(programs):
+    services = catalog.services(programs)
+    return {service: dict.fromkeys(catalog.rounds_of(service.server), Cell([OK], [])) for service in services}
+
+
+def test_only_a_round_that_every_row_passes_loses_its_column():
+    rows = passing_rows(["kazoo"])
+    rows[Service("kazoo", is_fixed=False)]["leader-frozen"] = Cell([TWO], [TWO, TWO])
+    del rows[Service("kazoo", is_fixed=True)]["three-copies"]
+    text = page.render("zookeeper", Results(VERSIONS, rows))
+    assert "| Program | leader-frozen | three-copies |" in text
+    assert "| kazoo | **two leaders** | ok |\n| kazoo, fixed | ok | - |" in text
+    assert "Every row passes `leader-cut-off`, `standby-cut-off`," in text
+    assert "Each cell has 1 drills, and each failure 2 real runs," in text
 
 
 @pytest.mark.parametrize(
-    ("cell", "exit_code", "parts"), [(Cell([TWO], [TWO]), 0, 2), (Cell([TWO], [OK]), 3, 0), (None, 0, 0)]
+    ("cell", "exit_code", "is_published"),
+    [(Cell([TWO], [TWO]), 0, True), (Cell([TWO], [OK]), 3, False), (None, 0, False)],
 )
-def test_only_complete_and_confirmed_results_replace_the_tables(monkeypatch, cell, exit_code, parts):
+def test_only_complete_and_confirmed_results_replace_a_table(monkeypatch, cell, exit_code, is_published):
     old = (ROOT / "docs/evidence/elections.md").read_text()
-    published = []
-    monkeypatch.setattr(evidence, "publish", lambda _, *part: published.append(replace_generated(old, *part)))
+    published = {}
+    monkeypatch.setattr(
+        evidence, "publish", lambda _, command, text: published.update({command: replace_generated(old, command, text)})
+    )
 
-    rows = {service: dict.fromkeys(ROUNDS, Cell([OK], [OK])) for service in catalog.services(list(PROGRAMS))}
+    rows = passing_rows(list(PROGRAMS))
     row = rows[Service("tooz", is_fixed=True)]
     if cell:
         row["both-alone"] = cell
     else:
         del row["both-alone"]
     assert report(Results(VERSIONS, rows)) == exit_code
-    assert len(published) == parts
+    assert [command.split()[-1] for command in published] == [
+        name for name in SERVERS if is_published or name != "etcd"
+    ]
 
 
 def test_every_example_is_measured():
-    assert {path.parent.name for path in ROOT.glob("examples/leaders/*/drill.sh")} == set(PROGRAMS)
+    folders = {str(path.parent.relative_to(ROOT)) for path in ROOT.glob("examples/[ls]e*ers/*/drill.sh")}
+    assert folders == set(map(catalog.folder_of, PROGRAMS))
+
+
+@pytest.mark.parametrize("server", SERVERS[1:])
+def test_the_catalog_has_the_clients_and_the_ttl_of_each_folder(server):
+    folder = ROOT / "examples/servers" / server
+    clients = re.findall(r"^  ([a-z-]+)\) exec", (folder / "start.sh").read_text(), re.MULTILINE)
+    assert catalog.programs_of(server) == (clients or ["consul-lock"])
+    [ttl] = re.findall(r"(?:--ttl |TTL:-)(\d+)", (folder / "drill.sh").read_text())
+    assert {PROGRAMS[name].ttl for name in catalog.programs_of(server)} == {int(ttl)}
+
+
+def test_every_round_has_a_real_failure():
+    assert set(real.COUNTERPARTS) == set(catalog.ROUNDS)

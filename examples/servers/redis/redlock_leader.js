@@ -6,7 +6,7 @@ const { once } = require("node:events");
 const { writeFileSync } = require("node:fs");
 const { setTimeout: sleep } = require("node:timers/promises");
 const Redis = require("ioredis");
-const { default: Redlock } = require("redlock");
+const { default: Redlock, ExecutionError } = require("redlock");
 
 const HOST = process.env.PLAYDEAD_SERVER;
 const TTL = process.env.TTL * 1000;
@@ -17,19 +17,33 @@ function startJob() {
   writeFileSync(`${process.env.PLAYDEAD_WORK}/leader.pid`, `${process.pid}\n`);
 }
 
+// With `retryCount: -1`, a lock that took longer than its TTL to acquire counts as expired. So this retries instead.
+async function retry(attempt) {
+  while (true) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (!(error instanceof ExecutionError)) throw error;
+      await sleep(200);
+    }
+  }
+}
+
 async function leadAsDocumented() {
-  const redlock = new Redlock([new Redis(HOST)], { retryCount: -1 });
-  await redlock.using(["job"], TTL, async (signal) => {
-    startJob();
-    await once(signal, "abort");
-    process.exit(1);
-  });
+  const redlock = new Redlock([new Redis(HOST)]);
+  await retry(() =>
+    redlock.using(["job"], TTL, async (signal) => {
+      startJob();
+      await once(signal, "abort");
+      process.exit(1);
+    }),
+  );
 }
 
 async function leadWithTimer() {
   // ioredis replaces a connection only after this timeout.
-  const redlock = new Redlock([new Redis(HOST, { socketTimeout: TTL / 5 })]);
-  let lock = await redlock.acquire(["job"], TTL, { retryCount: -1 });
+  const redlock = new Redlock([new Redis(HOST, { socketTimeout: TTL / 5 })], { retryCount: 0 });
+  let lock = await retry(() => redlock.acquire(["job"], TTL));
 
   const timer = setTimeout(() => process.exit(1), STEP_DOWN_AFTER);
   // A restart makes Redis forget the lock, so the old leader may work until its timer fires.

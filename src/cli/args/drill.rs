@@ -19,18 +19,44 @@ use crate::drill::{Coordinator, DrillKind, EngineChoice, Judge, LabConditions, P
 use crate::error::Usage;
 use crate::fault::time::duration;
 use crate::fault::{
-    FaultRequest, Host, Kind, Members, PeerSpec, Ports, ProgramScope, parse_hosts, parse_list, parse_peers,
+    FaultRequest, Host, Kind, Members, PeerSpec, Ports, ProgramScope, joined, parse_hosts, parse_list, parse_peers,
 };
 use crate::id::ProcessId;
 
 const CLIENT: &str = "Client";
 const FILTERS: &str = "Traffic filters and safety checks";
 
+/// The manual has the rules. This text has the examples, so the long help ends with [`LONG_FOOTER`] instead.
+pub(super) const DESCRIPTION: &str = "\
+Test how a client copes with each kind of failure.
+
+Test a client against a running PEER, or against a --server that drill starts (docs/drills.md):
+
+  playdead drill db1:5432 --notice-within 5s -- ./client
+
+Test a service against a private etcd cluster (docs/drills.md):
+
+  playdead drill --etcd --request ./works.sh -- ./service
+
+Test the leader election between two copies of a service (docs/elections.md):
+
+  playdead drill --server ./server.sh --ttl 10s --leads ./is-leader.sh -- ./service
+
+drill runs one round per failure, and prints a table of results. It calls sudo itself, and runs COMMAND with your \
+user, PATH and environment. A long-running client prints a line per operation: successes on stdout, and errors on \
+stderr. A command that exits, such as curl, is rerun and judged by its exit code. A service is judged by --request or \
+--leads.
+
+Exits with 3 if a round failed or was untested, e.g. because its fault matched no traffic. Exits with 1 if the client \
+does not work without a fault. For the other exit codes, and what a pass can miss, see docs/verdicts.md.";
+
+const LONG_FOOTER: &str = "`playdead explain KIND` describes the symptoms of a failure, such as power-cycle.";
+
 const EXAMPLES: &str = "Examples:
+  playdead drill db1:5432 --notice-within 5s -- ./client
   playdead drill --etcd --request ./works.sh -- ./service
   playdead drill --server 'redis-server --protected-mode no --dir $PLAYDEAD_WORK' \\
-    --ttl 10s --leads ./is-leader.sh -- ./service
-  playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client";
+    --ttl 10s --leads ./is-leader.sh -- ./service";
 
 const PEER_LONG_HELP: &str = "\
 Server that appears to fail, as HOST:PORT or any peer of a fault. dead-process and hung-process need a port. A role, \
@@ -38,25 +64,15 @@ such as leader, is resolved again for each round.";
 
 const KINDS_HELP: &str = "Failures to test, e.g. dead-host,power-cycle";
 const KINDS_DETAILS: &str = "\
-The default is dead-process, hung-process, dead-host, forgotten and power-cycle. slow is also available.
+By default, drill runs every round of its form except slow and restore, or fewer on your own etcd cluster. The manual \
+describes each round.
 
-forgotten drops the packets of open connections, like a NAT that has lost its state. By default, it is skipped if a \
-command or service keeps no connection between operations. power-cycle is a host that hangs, dies and returns without \
-its connections. `playdead explain KIND` describes each of these failures.
-
---server adds two rounds to the default. In start-alone, the client starts while the server is dead; it may wait, but \
-must not exit. In dead-behind-proxy, the server is dead, and its ports accept each connection and close it at once.
-
---etcd has its own rounds. By default, it runs all except restore in the private cluster, and those up to all-restart \
-on your own cluster. It leaves out all-restart if a member without its own kill command would lose its data, as on a \
-tmpfs. long-outage and restore need the private cluster. The start rounds need COMMAND, and always run last:";
-const PAIR_KINDS: &str = "\
---leads has its own rounds, in which the server is that of --server, or etcd. Only they run by default, unless you \
-combine --etcd with --request:";
+With PEER: dead-process, hung-process, dead-host, forgotten, power-cycle, slow. --server adds start-alone and \
+dead-behind-proxy.";
 
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, after_long_help = LONG_FOOTER)]
 #[command(mut_args(strict::described(strict::DRILL)), mut_args(let_last_value_win))]
 pub(crate) struct DrillArgs {
     /// Server that appears to fail, as HOST:PORT.
@@ -68,18 +84,7 @@ pub(crate) struct DrillArgs {
     pub(crate) command: Vec<OsString>,
     /// Test a service with this http:// URL or shell command.
     ///
-    /// drill sends requests without waiting for earlier ones. A 2xx status is a success, and so is 3xx if the service
-    /// also redirects without a fault. Another status or a refusal is an error, and no reply is a hang. --ok and
-    /// --error apply to the body.
-    ///
-    /// A shell command, such as `curl -f` for HTTPS, is judged by its exit code. Leave out its timeout, which would
-    /// count as the service's error.
-    ///
-    /// COMMAND is the service, and its output is not judged. Without COMMAND, drill tests a running service, so damage
-    /// can carry over between rounds.
-    ///
-    /// With --etcd, the best request writes a new key, deletes the old one, and waits until the service shows both
-    /// changes.
+    /// A URL must reply with 2xx, and a command must exit with 0. Without COMMAND, drill tests a running service.
     #[arg(long, value_name = "URL|COMMAND", conflicts_with = "judge")]
     pub(crate) request: Option<Request>,
     /// Interval between requests, shorter than --down [default: 200ms].
@@ -89,14 +94,8 @@ pub(crate) struct DrillArgs {
     pub(crate) every: Option<Duration>,
     /// Number of parallel rounds [default: 1; automatic with --leads].
     ///
-    /// With --server or --etcd, each job has its own server or cluster, copy of the service, loopback and
-    /// `$PLAYDEAD_WORK`. If two jobs write the same file, drill falls back to one job. Several jobs are faster, but can
-    /// miss damage that builds up over the rounds with one copy. To limit that, --etcd keeps all outages in one job and
-    /// adds the round in-a-row. Your own etcd cluster allows only one job.
-    ///
-    /// With PEER and several jobs, each round gets its own `--scope command`, so the fault must be in the namespace
-    /// where COMMAND runs. The clients must not bind the same port or share data, and you cannot use --request or
-    /// another scope.
+    /// Your own etcd cluster allows only one job. With PEER, several jobs exclude --request and any scope other than
+    /// `command`.
     #[arg(short, long, value_name = "N", hide_short_help = true)]
     pub(crate) jobs: Option<NonZeroUsize>,
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "KIND", value_delimiter = ',')]
@@ -104,26 +103,14 @@ pub(crate) struct DrillArgs {
     pub(crate) kinds: Vec<String>,
     /// Known failures: rounds that run, but may fail.
     ///
-    /// Takes the same names as --kinds, and can be repeated. If the client or its request makes such a round FAILED or
-    /// UNTESTED, the row says "(accepted)" and the exit code is unaffected. This also excuses a new bug in that round.
-    /// The report's last line names the accepted rounds that now pass.
-    ///
-    /// A problem with the test itself still fails the drill, such as an unhealthy cluster, a fault that missed, or a
-    /// later round that could not run.
-    ///
-    /// Without --kinds, these rounds are added to the default ones. With --kinds, only its rounds run.
+    /// Takes the same names as --kinds, and can be repeated.
     #[arg(long, value_parser = kind_names(), ignore_case = true, value_name = "ROUND", value_delimiter = ',')]
     #[arg(hide_possible_values = true)]
     pub(super) accept: Vec<String>,
     /// How long each fault lasts [default: 20s].
     ///
-    /// drill extends a fault if it needs more time to check --notice-within, --max-gap or --stuck-within. power-cycle
-    /// adds up to 1s in which the host is dead.
-    ///
-    /// The default is the longer of --notice-within and --max-gap plus 5s, and at least 10s without --etcd. A value
-    /// below 15s lowers the default limit.
-    ///
-    /// With --etcd, the fault lasts this long even if the round has already failed.
+    /// The default is 5s more than the longer of --notice-within and --max-gap, and at least 10s without --etcd. drill
+    /// extends a fault if it needs more time to check a limit.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) down: Option<Duration>,
     /// The global `--strict`, or its variable.
@@ -131,122 +118,67 @@ pub(crate) struct DrillArgs {
     pub(crate) strict: bool,
     /// Longest allowed hang, e.g. until the first error [default: 15s].
     ///
-    /// A long-running client that sends requests must report a success or an error this often for as long as the fault
-    /// lasts. The reader of a stream, such as a watch, may stay silent once it has reported an error or closed its
-    /// connection. No run or request may stay stuck for longer, nor a connection from before the fault; see also
-    /// --stuck-within.
-    ///
-    /// The limit must not exceed --down, so a client that hangs until the heal always fails.
+    /// Must not exceed --down, which also lowers the default.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) notice_within: Option<Duration>,
     /// Fail a round if recovery after the heal takes longer than this.
     ///
-    /// It also applies to each stuck run, request or connection. Without this option, the limit is --timeout.
+    /// The default is --timeout.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) recover_within: Option<Duration>,
     /// Require a failover: longest allowed time between two successes.
     ///
-    /// A round fails if its LONGEST GAP exceeds the limit, if the client has no success under the fault, or if errors
-    /// keep returning between its successes. The client must also receive data from another server this often, or the
-    /// round is UNTESTED. Add --allow-offline for a service that must keep answering without any server.
-    ///
-    /// The limit must not exceed --down. Without it, a client that only reports errors until the heal passes as
-    /// "ok, down throughout".
-    ///
-    /// With --etcd, this option sets the limit for gaps, errors, stuck connections and recovery, which is 15s by
-    /// default. --notice-within, --recover-within and --stuck-within then change only their own part.
-    ///
-    /// With --leads, two copies may be without a leader for the TTL plus this limit.
+    /// Must not exceed --down. With --etcd or --leads, the default is 15s, and --leads adds the TTL to it.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) max_gap: Option<Duration>,
     /// How long a connection may be stuck.
     ///
-    /// The default is --notice-within under the fault, and --recover-within after it.
-    ///
-    /// Use this if a connection, such as a driver's monitor, may wait longer than the client's operations.
-    ///
-    /// The limit may exceed --down. The fault then lasts until the client has given up the connections from before it,
-    /// or one of them exceeds the limit.
+    /// The default is --notice-within under the fault, and --recover-within after it. The limit may exceed --down,
+    /// which extends the fault.
     #[arg(long, value_name = "DURATION", value_parser = duration, hide_short_help = true)]
     pub(crate) stuck_within: Option<Duration>,
     /// Delay in each direction for `--kinds slow` [default: 500ms].
     #[arg(long, value_name = "DURATION", value_parser = duration, hide_short_help = true)]
     pub(crate) delay: Option<Duration>,
     /// Save a record of the run in this new or empty directory.
-    ///
-    /// It contains the report in summary.md, junit.xml with one test case per round, timeline.svg, and the output of
-    /// the client and of --server.
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
     /// Print the rounds and their rules without running them.
     ///
-    /// For power-cycle, this omits the hung-process fault that comes first. Roles show their current nodes. With --etcd
-    /// or --server, only the rounds are listed.
+    /// With --etcd or --server, only the rounds are listed. For power-cycle, the rules omit the hung-process fault that
+    /// comes first.
     #[arg(long, hide_short_help = true)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
     pub(crate) own_server: DrillServerArgs,
     /// Test a service against losing etcd, in a private cluster or at URL.
     ///
-    /// Without URL, drill starts three members, runs COMMAND beside them, and removes them when it exits. This needs
-    /// full sudo access and an installed etcd. COMMAND has its own loopback, and reaches other servers only through
-    /// --forward. In this cluster, hung-process really stops the member, and a round is UNTESTED if watches or keys
-    /// with a lease stay missing.
-    ///
-    /// If COMMAND is `docker run` or `podman run`, drill gives the container its network, variables and files. Build or
-    /// pull the image first. The request runs on this host, and reaches the container's own port on 127.0.0.1.
-    ///
-    /// To use your own cluster, give `--etcd=etcd://HOST:2379`, or add --nodes, --compose or --kube. no-quorum and
-    /// election need nodes for at least three members, and all-restart really kills them. Instead of COMMAND, you can
-    /// name a running service with --scope or --container, and test it with --request.
-    ///
-    /// The service and the checks get the members in `ETCD_ENDPOINTS` and `ETCDCTL_ENDPOINTS`, as comma-separated
-    /// HOST:PORT without a scheme. Faults on the service's connections do not affect the checks. The service and the
-    /// checks share the temporary directory `$PLAYDEAD_WORK`.
-    ///
-    /// The service must work again within 15s (--max-gap) of losing a member. If it loses all members, it must stay up,
-    /// and work again within that limit after the heal. --kinds describes the rounds. COMMAND must work a second time,
-    /// because drill restarts the service for the start rounds, and after a round that has left it broken.
+    /// The private cluster needs full sudo access and an installed etcd. For your own cluster, give
+    /// `--etcd=etcd://HOST:2379`, or add --nodes, --compose or --kube, with which all-restart really kills the members.
+    /// The service gets the members in `$ETCD_ENDPOINTS`.
     #[arg(long, value_name = "URL", num_args = 0..=1, value_parser = etcd_url, help_heading = SERVER)]
     #[arg(conflicts_with_all = ["peers", "delay", "with", "connects_to"])]
     #[expect(clippy::option_option, reason = "that is how clap declares an optional value")]
     pub(crate) etcd: Option<Option<String>>,
     /// Shell command to run once before the service, e.g. to create keys.
     ///
-    /// It runs once per job, when the server or the cluster is up, with the same variables and user as the checks.
-    /// drill exits with 1 if it fails or exceeds --timeout. Background processes in its process group end with it.
-    /// drill never revokes its etcd leases.
-    ///
-    /// Use it for the commands of a start script that need the server or etcd, because start-alone runs that script
-    /// without them.
-    ///
-    /// With --leads, it runs on copy1's host before each round of --leads, and copy2 gets a copy of the files that it
-    /// leaves in `$PLAYDEAD_WORK`.
+    /// Needs --etcd or --server. It runs once per job, or per round of --leads, and must succeed within --timeout.
+    /// Background processes in its process group end with it.
     #[arg(long, value_name = "COMMAND", value_parser = check_command, help_heading = SERVER, hide_short_help = true)]
     pub(crate) setup: Option<String>,
     /// Shell command that must succeed whenever etcd has a quorum.
     ///
-    /// For example, check that the service never claims a lock that etcd has given away. Failures during an election or
-    /// a restart do not count. Once drill has stopped the service or ended its lease, they do not count until the
-    /// service works again.
+    /// Needs --etcd.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = SERVER)]
     #[arg(conflicts_with_all = ["peers", "server"], hide_short_help = true)]
     pub(crate) always: Option<String>,
     /// Shell command that must succeed once all etcd members are lost.
     ///
-    /// For example, check that a primary has stopped taking writes. It must succeed in all-refused, all-silent and
-    /// long-outage, from the limit (15s, or --max-gap) until the heal. The service's lease should therefore be shorter
-    /// than the limit.
+    /// Needs --etcd, and a lease that is shorter than --max-gap.
     #[arg(long, value_name = "COMMAND", requires = "etcd", value_parser = check_command, help_heading = SERVER)]
     #[arg(conflicts_with_all = ["peers", "server"], hide_short_help = true)]
     pub(crate) when_alone: Option<String>,
     /// Engine of a start script.
-    ///
-    /// drill adds its options to each `docker run` or `podman run` that COMMAND calls through the PATH, and starts
-    /// again at the first. Name the engine to skip that restart and leave the other engine alone. With none, drill
-    /// leaves all calls alone.
-    ///
-    /// This option applies to the service, not to --server.
     #[arg(long, value_enum, ignore_case = true, requires = "command", help_heading = SERVER, hide_short_help = true)]
     pub(crate) engine: Option<EngineChoice>,
     #[command(flatten)]
@@ -255,55 +187,39 @@ pub(crate) struct DrillArgs {
     pub(crate) pair: DrillLeadsArgs,
     /// Lines that are successes [default: stdout].
     ///
-    /// The pattern applies to stdout and stderr, after colors are removed. Other lines on stdout are then ignored. A
-    /// command that exits must print a matching line in each run.
+    /// Applies to stdout and stderr, after colors are removed. Other lines on stdout are then ignored. A command that
+    /// exits must print a matching line in each run.
     #[arg(long, value_name = "REGEX", allow_hyphen_values = true, help_heading = CLIENT)]
     pub(crate) ok: Option<Pattern>,
     /// Lines that are errors [default: stderr].
     ///
-    /// The pattern applies to stdout and stderr, and takes precedence over --ok. Other lines on stderr are then
-    /// ignored, unless they match --ok. A match also fails a run of a command that exits.
+    /// Applies to stdout and stderr, and takes precedence over --ok. Other lines on stderr are then ignored, unless
+    /// they match --ok. A match also fails a run of a command that exits.
     #[arg(long, value_name = "REGEX", allow_hyphen_values = true, help_heading = CLIENT)]
     pub(crate) error: Option<Pattern>,
     /// Run COMMAND in the target's network namespace.
     ///
-    /// COMMAND still sees this host's files. Prefer this option to `docker exec`, whose process playdead cannot stop.
+    /// COMMAND still sees this host's files.
     #[arg(long, help_heading = CLIENT)]
     pub(crate) inside: bool,
     /// Accept that a long-running client exits under a fault.
-    ///
-    /// Use this for a client that a supervisor restarts. The exit then counts as an ordinary error.
-    ///
-    /// Without this option, --etcd fails the round, and starts the service again before the next one.
     #[arg(long, help_heading = CLIENT)]
     pub(crate) allow_restart: bool,
     /// Accept that the client works without any server, as from a cache.
-    ///
-    /// Otherwise, successes under a fault need data from another server, or the round is UNTESTED.
-    ///
-    /// With --etcd, this also accepts missing watches, watches that get no events, missed changes, missing keys with a
-    /// lease, and a lease that outlasts long-outage.
     #[arg(long, help_heading = CLIENT, hide_short_help = true)]
     pub(crate) allow_offline: bool,
     /// Override the detected client type.
-    ///
-    /// Use exit-code for a command that prints on stdout and runs for longer than --down.
     #[arg(long, value_enum, ignore_case = true, value_name = "BY", help_heading = CLIENT, hide_short_help = true)]
     pub(crate) judge: Option<Judge>,
     /// Time without an error or a stall that counts as working [default: 1s].
     ///
-    /// Applies before each fault and to the recovery. It is not part of the measured times. With --etcd, the default is
-    /// 2s, and drill adds the limit (--max-gap) to it before each start round and after the last round.
+    /// With --etcd, the default is 2s.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     #[arg(help_heading = CLIENT, hide_short_help = true)]
     pub(crate) settle: Option<Duration>,
     /// How long to wait for the client to work or to recover [default: 30s].
     ///
     /// The default is --down if that is longer. The wait for a recovery is never shorter than --recover-within.
-    ///
-    /// With --etcd, a round ends as UNTESTED once drill's own pauses in it add up to more than this.
-    ///
-    /// With --leads, this is also how long the first copy may take to become the leader.
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = CLIENT, hide_short_help = true)]
     pub(crate) timeout: Option<Duration>,
     /// Run COMMAND as this user, without capabilities.
@@ -320,8 +236,8 @@ pub(crate) struct DrillArgs {
     scope: Option<ProgramScope>,
     /// Only traffic between the peers and these addresses.
     ///
-    /// For example, with `drill db1:5432 --with app1 --node db1`, db1 fails only for app1, while its other clients
-    /// still reach it. Accepts addresses, CIDR prefixes, host names and nodes, without a port.
+    /// Takes addresses, CIDR prefixes, host names and nodes, without a port. With `drill db1:5432 --with app1 --node
+    /// db1`, db1 fails only for app1.
     #[arg(long, value_name = "ADDR", num_args = 1.., value_parser = ListParser(parse_hosts))]
     #[arg(help_heading = FILTERS, hide_short_help = true)]
     with: Vec<List<PeerSpec>>,
@@ -370,9 +286,9 @@ fn kind_names() -> Trimmed<PossibleValuesParser> {
 }
 
 fn kinds_long_help() -> String {
-    let rounds: Vec<_> = Plan::all(true).iter().map(|plan| format!("  {:19}{}", plan.name, plan.help)).collect();
-    let pair_rounds: Vec<_> = PairPlan::all().map(|pair| format!("  {:19}{}", pair.name, pair.help)).collect();
-    format!("{KINDS_HELP}.\n\n{KINDS_DETAILS}\n{}\n\n{PAIR_KINDS}\n{}", rounds.join("\n"), pair_rounds.join("\n"))
+    let etcd_rounds = joined(Plan::all(true).iter().map(|plan| plan.name), ", ");
+    let pair_rounds = joined(PairPlan::all().map(|plan| plan.name), ", ");
+    format!("{KINDS_HELP}.\n\n{KINDS_DETAILS}\n\nWith --etcd: {etcd_rounds}.\n\nWith --leads: {pair_rounds}.")
 }
 
 /// Returns the `HOST:PORT` of the URL.

@@ -18,24 +18,18 @@ pub(crate) struct DrillLabArgs {
     etcd_binary: Option<PathBuf>,
     /// Make the private cluster require TLS and a client certificate.
     ///
-    /// Each member's certificate is valid only for that member. The service and the checks get `ETCDCTL_CACERT`,
-    /// `ETCDCTL_CERT` and `ETCDCTL_KEY`, and https:// URLs in `ETCDCTL_ENDPOINTS`. `ETCD_ENDPOINTS` has no scheme.
-    ///
-    /// The keys are made for this drill, and local users can read them.
+    /// The service and the checks get `ETCDCTL_CACERT`, `ETCDCTL_CERT` and `ETCDCTL_KEY`. Only root and the service's
+    /// user can read the key.
     #[arg(long, requires = "etcd", help_heading = SERVER, hide_short_help = true)]
     #[arg(conflicts_with_all = ["peers", "server"])]
     etcd_tls: bool,
     /// Make the private cluster require a user name and password.
     ///
-    /// The service and the checks get `ETCDCTL_USER` and `ETCDCTL_PASSWORD`. The members lose their tokens in
-    /// all-restart, so the service must log in again.
+    /// The service and the checks get `ETCDCTL_USER` and `ETCDCTL_PASSWORD`.
     #[arg(long, requires = "etcd", help_heading = SERVER, hide_short_help = true)]
     #[arg(conflicts_with_all = ["peers", "server"])]
     etcd_auth: bool,
     /// Use host names for etcd, each with an IPv4 and an IPv6 address.
-    ///
-    /// The endpoints are then etcd1:2379 and so on. A client that tries each address in turn can take longer to give up
-    /// on a member.
     #[arg(long, requires = "etcd", help_heading = SERVER, hide_short_help = true)]
     #[arg(conflicts_with_all = ["peers", "server"])]
     etcd_host_names: bool,

@@ -287,26 +287,7 @@ Examples:
   playdead quorum etcd://10.0.0.12:2379")]
     Quorum(QuorumArgs),
     /// Test how a client copes with each kind of failure.
-    ///
-    /// drill runs COMMAND once without a fault, and then once per failure. Each round starts the client, waits until it
-    /// works, injects the fault, heals it after --down, and waits until it works again. drill calls sudo itself,
-    /// and runs COMMAND with your user, PATH and environment.
-    ///
-    /// With --server or --etcd, drill needs no PEER. It starts your server or an etcd cluster in a private lab, and
-    /// tests a service against its loss. COMMAND, or a script in it, may call `docker run` or `podman run`.
-    ///
-    /// A long-running client prints a line per operation. By default, a line on stdout is a success and a line on
-    /// stderr is an error. Its stdout is a terminal, so most programs flush each line. If it exits under a fault, it is
-    /// started again, but the round fails.
-    ///
-    /// A command that exits in the round without a fault, such as curl, is rerun and judged by its exit code. A service
-    /// is judged by its replies to --request.
-    ///
-    /// drill also watches the client's sockets. A connection that is stuck beyond a limit fails the round, even while
-    /// other threads succeed. A failover counts only if another server sends the client data.
-    ///
-    /// Exits with 3 if a limit is exceeded, the client exits or does not recover, or a round is untested, e.g. because
-    /// its fault matches no traffic. Exits with 1 if the client does not work without a fault.
+    #[command(long_about = drill::DESCRIPTION)]
     Drill(Box<DrillArgs>),
     /// Run a scenario file.
     ///

@@ -14,8 +14,10 @@ use crate::ops::{Credentials, Executor, SearchSelector, TargetSelector, peer_rol
 use crate::session::sudo::{self, RootSession};
 
 /// Appended to an error when `no_new_privs` prevents sudo from working.
-const NO_NEW_PRIVS_HINT: &str = " (no_new_privs prevents this process from gaining privileges; if it was started by \
-                                 playdead, pass --privileged to the outer playdead)";
+const NO_NEW_PRIVS_HINT: &str = " (no_new_privs prevents this process from gaining privileges; look for Docker's \
+                                 no-new-privileges, Kubernetes' allowPrivilegeEscalation or systemd's \
+                                 NoNewPrivileges; if it was started by playdead, pass --privileged to the outer \
+                                 playdead)";
 
 /// Appended to an error when a parent process has dropped the privileges that sudo granted.
 const DROPPED_SUDO_HINT: &str = " (`sudo playdead` runs commands as your user; if it started this process, pass \

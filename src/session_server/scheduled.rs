@@ -60,7 +60,8 @@ pub(super) fn prepare_and_commit(
         let deadline = scheduled.max(prepared_at) + REPLY_TIMEOUT;
         ensure!(
             timer::now()? < deadline,
-            "the commit time passed more than {} s ago; the host stalled, so it did not apply the fault",
+            "the commit time passed more than {} s ago; the host stalled, so it did not apply the fault (check \
+             its load and connection)",
             REPLY_TIMEOUT.as_secs()
         );
         Ok(())

@@ -17,7 +17,8 @@ const NO_WITNESS_ADVICE: &str = "make the client use the peer during the fault (
                                  no program reads do not count)";
 const UNNAMED_WITNESS: &str = "an unidentified local program";
 const ONLY_DROPPED_CLOSE: &str = "; the only evidence is a suppressed close, which looks the same for a waiting \
-                                  subscriber and an idle connection pool";
+                                  subscriber and an idle connection pool (to test a pool, make it use the server \
+                                  while the server is stopped)";
 /// Maximum number of contacts or witnesses in a message.
 const MAX_LISTED: usize = 8;
 
@@ -171,7 +172,13 @@ impl FaultEvidence {
     /// The [`problems`](Self::problems), with advice for a test that has missed the fault.
     pub(crate) fn explain(&self, name: &str) -> Vec<String> {
         let problems = self.problems(name);
-        let (Verdict::Untested, Some(packets)) = (self.verdict(), self.packets) else { return problems };
+        if self.verdict() != Verdict::Untested {
+            return problems;
+        }
+        let Some(packets) = self.packets else {
+            return problems.iter().map(|problem| format!("{problem}; inject it again and repeat the test")).collect();
+        };
+
         let advice = match &self.contacted {
             _ if packets.total() > 0 => NO_WITNESS_ADVICE.into(),
             Some(contacts) => describe_contacts(contacts),

@@ -55,7 +55,9 @@ impl NetlinkSocket {
             bind(fd.as_raw_fd(), &NetlinkAddr::new(0, 0))?;
             Ok(fd)
         })?;
-        let fd = fd.with_context(|| format!("cannot open a netlink socket ({protocol:?})"))?;
+        let lacks_module = protocol == SockProtocol::NetlinkNetFilter && matches!(fd, Err(Errno::EPROTONOSUPPORT));
+        let hint = if lacks_module { "; run `modprobe nf_tables` on the host" } else { "" };
+        let fd = fd.with_context(|| format!("cannot open a netlink socket ({protocol:?}{hint})"))?;
         Ok(Self { fd, turn: Mutex::default() })
     }
 

@@ -105,11 +105,14 @@ impl Refused {
                 () if wants("numgen") => "the module nft_numgen (CONFIG_NFT_NUMGEN)",
                 () if wants("jhash") => "the module nft_hash (CONFIG_NFT_HASH)",
                 () if wants("counter") => "named counters (CONFIG_NFT_OBJREF, built in from Linux 5.0 on)",
-                () => "an nf_tables feature (CONFIG_NF_TABLES and its families)",
+                () => "an nf_tables feature (CONFIG_NF_TABLES and its families, Linux 5.10 or later)",
             },
             _ => return Missing::new(refusal),
         };
-        Missing::new(format!("{refusal}; the kernel may lack {module}"))
+        Missing::new(format!(
+            "{refusal}; the kernel may lack {module}; load the module with modprobe on the host; if it is missing, \
+             install the distribution's extra kernel modules, or reboot after a kernel upgrade"
+        ))
     }
 }
 

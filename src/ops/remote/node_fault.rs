@@ -95,7 +95,11 @@ impl RemotePart {
     pub(super) fn await_commit(&mut self, scheduled_ns: i128, deadline: Instant) -> Result<()> {
         self.committed = lock(&self.session).receive(deadline.saturating_duration_since(Instant::now()))?;
         if self.committed.is_none() && !self.is_cut_off {
-            bail!("the host did not confirm the commit within {} s", REPLY_TIMEOUT.as_secs());
+            bail!(
+                "the host did not confirm the commit within {} s (check its load and connection; if the fault cuts a \
+                 hop of `via`, run playdead on that host)",
+                REPLY_TIMEOUT.as_secs()
+            );
         }
         #[expect(clippy::cast_precision_loss, reason = "the difference is small")]
         let late_ms =

@@ -24,9 +24,13 @@ pub(super) fn leave_out(fault: &Fault, verdict: &mut FaultVerdict) {
     }
     verdict.looks.retain(|look| !look.report.observations.is_empty());
 
-    let reasons = if fault.proto == Proto::Udp { &mut verdict.not_judged } else { &mut verdict.notes };
     for target in closed {
-        reasons.push(format!("UDP was not verified: {target} has no UDP server whose replies the fault could drop"));
+        let reason = format!("UDP was not verified: {target} has no UDP server whose replies the fault could drop");
+        if fault.proto == Proto::Udp {
+            verdict.not_judged.push(format!("{reason}; start the UDP server first"));
+        } else {
+            verdict.notes.push(format!("{reason}; ignore this for a TCP server, or start the UDP server first"));
+        }
     }
 }
 

@@ -297,10 +297,10 @@ fn expected(fault: &Fault) -> Result<(Expect, Vec<Probe>), &'static str> {
         return Err("these rules affect only NATed connections; probe the Service's address from the client");
     }
     if fault.connections == Connections::Open {
-        return Err("a probe cannot verify a fault on existing connections; check the packet counters");
+        return Err("a probe cannot verify a fault on existing connections");
     }
     let expect = match (kind, fault.direction) {
-        (Kind::Lossy(_), _) => return Err("a probe cannot verify a loss rate; check the packet counters"),
+        (Kind::Lossy(_), _) => return Err("a probe cannot verify a loss rate"),
         (Kind::Slow(_), _) => return Err("a slow link has no fixed probe results"),
         (Kind::DeadHost, _) => Expect::DeadHost,
         (Kind::Hush, Direction::Both | Direction::From) => Expect::Hush,
@@ -308,11 +308,11 @@ fn expected(fault: &Fault) -> Result<(Expect, Vec<Probe>), &'static str> {
         (Kind::DeadProcess(_), Direction::Both) => Expect::DeadProcess,
         (Kind::Unreachable(code), Direction::Both) => Expect::Unreachable(Some(code)),
         (Kind::Rebooted, Direction::Both) => {
-            return Err("a probe cannot verify a fault on existing connections; check the packet counters");
+            return Err("a probe cannot verify a fault on existing connections");
         }
         (Kind::Hush | Kind::HungProcess(_), Direction::To)
         | (Kind::DeadProcess(_) | Kind::Unreachable(_) | Kind::Rebooted, Direction::To | Direction::From) => {
-            return Err("a probe cannot verify a one-way fault of this kind; check the packet counters");
+            return Err("a probe cannot verify a one-way fault of this kind");
         }
     };
     // A dead or unreachable host behaves the same on every port. A running host does not.
@@ -328,11 +328,7 @@ fn expected(fault: &Fault) -> Result<(Expect, Vec<Probe>), &'static str> {
         _ => false,
     };
     let probes: Vec<_> = Probe::USUAL.into_iter().filter(applies).collect();
-    if probes.is_empty() {
-        Err("a probe needs a port to verify this fault; check the packet counters")
-    } else {
-        Ok((expect, probes))
-    }
+    if probes.is_empty() { Err("a probe needs a port to verify this fault") } else { Ok((expect, probes)) }
 }
 
 /// Chooses the socket addresses to probe.

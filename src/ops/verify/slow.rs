@@ -19,7 +19,7 @@ impl AddedDelay {
     /// Fails with the reason if a single round trip may not be delayed at all.
     pub(super) fn new(shape: Shape, direction: Direction) -> Result<Self, &'static str> {
         if shape.delay <= shape.jitter || shape.reorder != Percent::ZERO {
-            return Err("a probe can verify a slow link only if every packet is delayed; check the packet counters");
+            return Err("a probe can verify a slow link only if every packet is delayed");
         }
         let passes = if direction == Direction::Both { 2 } else { 1 };
         let least = shape.delay.saturating_sub(shape.jitter);
@@ -38,7 +38,7 @@ impl AddedDelay {
             only.push(Probe::Ping);
         }
         if only.is_empty() {
-            return Err("a probe cannot time a round trip over UDP; check the packet counters");
+            return Err("a probe cannot time a round trip over UDP");
         }
         let timeout = request.timeout + self.most;
         Ok(ProbeRequest { only, timeout, expect: None, request: Some(Request::Nothing), ..request.clone() })

@@ -65,7 +65,9 @@ impl Outcome {
             }
             Self::NotConfirmed(health) => untested("not-confirmed", "the failure was not confirmed")
                 .reason(format!("the health checks did not confirm the failure: {health}")),
-            Self::NotStaged(error) => untested("not-staged", "drill could not stage the failure").reason(error),
+            Self::NotStaged(error) => untested("not-staged", "drill could not stage the failure")
+                .reason(error)
+                .hint("this says nothing about the service; repeat the round with --kinds"),
             Self::UnknownAddress(server) => untested("unknown-address", "reached an unknown address")
                 .reason(format!("the service was connected to {server}, which is not a known address of a member"))
                 .hint(format!("add that address to its member in a nodes file; if it is another cluster, add --except {server}")),
@@ -146,7 +148,10 @@ impl Outcome {
                     seconds(*window),
                     suffix("; ", contacts.as_ref())
                 ))
-                .hint(WRITE_AND_WAIT),
+                .hint(format!(
+                    "{WRITE_AND_WAIT}; make the service connect to the members in $ETCD_ENDPOINTS, not to a default \
+                     address or a proxy; if it uses etcd rarely, raise --max-gap and --down above the interval"
+                )),
             Self::ServiceDown { since, was_restarted: true, error } => untested("service-down", "drill could not restart the service")
                 .reason(format!("drill restarted the service after {since}, but it did not work: {error}"))
                 .hint(RUN_TWICE),

@@ -187,6 +187,9 @@ pub(in crate::scenario) fn unrecovered(cluster: &Cluster, snapshot: &Snapshot) -
     for name in removed_voters(cluster, snapshot) {
         problems.push(format!("{name} is not in the member list (if that is intended, set `voter = false`)"));
     }
+    if !problems.is_empty() && snapshot.describe_alarms().is_some() {
+        problems.push("fix the alarm's cause, such as a small quota, and run `etcdctl alarm disarm`".into());
+    }
     problems
 }
 

@@ -261,7 +261,11 @@ fn describe_survival(Outage { node, verb, .. }: &Outage, now: &Vitals, limit: Du
         return format!("cannot confirm the {verb} of {node}: its health is unknown; see `playdead quorum`");
     }
     let sign = if now.responds == Some(true) { "responds" } else { "listens on its port" };
-    format!("{node} still {sign} {} s after its {verb} command; check nodes.{node}.commands.{verb}", limit.as_secs())
+    format!(
+        "{node} still {sign} {} s after its {verb} command; check nodes.{node}.commands.{verb}: it must signal the \
+         server, not a wrapper, and a `check.command` must fail while the member is down",
+        limit.as_secs()
+    )
 }
 
 fn describe_return(Outage { node, verb, step, .. }: &Outage) -> String {

@@ -26,6 +26,7 @@ const SETTLE_TIME: Duration = Duration::from_millis(500);
 const MEASURE_TIME: Duration = Duration::from_secs(3);
 /// Fewer bytes do not count as traffic, because a keepalive on an idle connection can account for them.
 const MIN_TRAFFIC_BYTES: u64 = 100;
+const RECONNECT_HINT: &str = "if it connects for each request, use `pick.of`";
 
 /// An established connection from the command to a member's client port.
 struct Connection {
@@ -52,7 +53,8 @@ impl Runner<'_> {
         while read_connections(session, &members)?.is_empty() {
             ensure!(
                 start.elapsed() < CONNECT_TIMEOUT,
-                "the command has not connected to a member's client port within {} s",
+                "the command has not connected to a member's client port within {} s; `pick.used-by` cannot follow a \
+                 proxy, published port, Service or container, so connect to the members directly, or use `pick.of`",
                 CONNECT_TIMEOUT.as_secs()
             );
             ensure!(self.sleep(POLL_INTERVAL)?, "interrupted");
@@ -143,7 +145,7 @@ fn choose<'a>(traffic: &BTreeMap<&'a str, Traffic>) -> Result<&'a str> {
     let mut ranking: Vec<_> = traffic.iter().collect();
     ranking.sort_by_key(|(_, traffic)| Reverse(traffic.bytes));
     let Some(&(&member, most)) = ranking.first() else {
-        bail!("the command did not stay connected to any member for {} s", MEASURE_TIME.as_secs());
+        bail!("the command did not stay connected to any member for {} s; {RECONNECT_HINT}", MEASURE_TIME.as_secs());
     };
 
     if let Some((_, second)) = ranking.get(1) {
@@ -153,7 +155,11 @@ fn choose<'a>(traffic: &BTreeMap<&'a str, Traffic>) -> Result<&'a str> {
             describe(traffic)
         );
     }
-    ensure!(most.has_lasted, "the command did not stay connected to {member} for {} s", MEASURE_TIME.as_secs());
+    ensure!(
+        most.has_lasted,
+        "the command did not stay connected to {member} for {} s; {RECONNECT_HINT}",
+        MEASURE_TIME.as_secs()
+    );
     Ok(member)
 }
 

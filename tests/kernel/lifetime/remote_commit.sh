@@ -39,7 +39,7 @@ has_no_rules() { prints_nothing ip netns exec "n$1" nft list tables; }
 test_a_partition_is_rolled_back_if_a_host_stalls_and_that_host_does_not_commit_later() {
   touch stall ssh
   ends 1 playdead partition n1 n2 --nodes nodes.toml --for 5m
-  says "n2: the host did not confirm the commit within 5 s; rolled back on n1, n2"
+  says "n2: the host did not confirm the commit within 5 s (check its load" "); rolled back on n1, n2"
   rm stall
   eventually not pgrep -f 'playdead session'
   has_no_rules 1

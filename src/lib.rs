@@ -5,10 +5,51 @@
 //! [`Flap`]. `playdead explain KIND` lists the symptoms of each fault kind.
 //!
 //! Calls work from any thread and never change the caller's namespace. They also work in async programs, but may block
-//! for a few milliseconds. They require root privileges over the namespace, as given by `sudo` or `unshare -Urn`.
+//! for a few milliseconds.
 //!
-//! The default feature `cli` builds the command line tool. Test suites can set `default-features = false`, and add
-//! the feature `quorum` for `Quorum`, which waits until a cluster has recovered.
+//! # Use it in a test
+//!
+//! The default feature `cli` builds the command line tool, which a test suite does not need. Add the feature `quorum`
+//! for `Quorum`, which waits until a cluster has recovered.
+//!
+//! ```toml
+//! [dev-dependencies]
+//! playdead = { path = "../playdead", default-features = false }
+//! ```
+//!
+//! This is the body of a test that returns [`Result<()>`](Result):
+//!
+//! ```no_run
+//! # fn main() -> playdead::Result<()> {
+//! use playdead::{Fault, Netns};
+//! use std::{io::ErrorKind, net::TcpStream, time::Duration};
+//!
+//! let fault = Fault::dead_host("127.0.0.9").inject(&Netns::current()?)?;
+//! let server = "127.0.0.9:8000".parse().unwrap();
+//! let result = TcpStream::connect_timeout(&server, Duration::from_secs(1));
+//! assert_eq!(result.unwrap_err().kind(), ErrorKind::TimedOut);
+//! fault.heal()
+//! # }
+//! ```
+//!
+//! If the fault had no hits or ended early, [`heal`](InjectedFault::heal) and [`finish`](InjectedFault::finish) fail,
+//! and dropping the [`InjectedFault`] panics. [`require_hits(false)`](Fault::require_hits) turns this off, unless
+//! `PLAYDEAD_STRICT=1` is set.
+//!
+//! `cargo test` runs tests as threads of one process, so they share their faults even with a [`Scope`]. Give each test
+//! its own address or port, or use cargo-nextest with [`Scope::process`].
+//!
+//! # Privileges
+//!
+//! Calls require root privileges over the namespace, and the library never calls sudo. A test that uses only loopback
+//! can run in a user namespace instead. Build it first, because that namespace has no network:
+//!
+//! ```sh
+//! cargo test --no-run
+//! unshare -rn sh -c 'ip link set lo up && cargo test'
+//! ```
+//!
+//! # Internals
 //!
 //! `ARCHITECTURE.md` in the repository describes the internal modules and their layers.
 #![cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "some of it is only for the command line"))]

@@ -106,6 +106,7 @@ impl<'a> Pass<'a> {
         // The passed rounds that must run again if the next one does, because it was to show their damage.
         let mut to_repeat: Vec<Round> = Vec::new();
         for &(number, plan) in share {
+            // Each round inherits the service, so the rest of the share follows a round that is set aside.
             if is_set_aside {
                 job.jobs.set_aside(number);
                 continue;

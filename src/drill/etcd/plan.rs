@@ -25,6 +25,8 @@ static EVERYWHERE: &[Plan] = &[
     row("hung-process", InUse,             &[],            Fault(HUNG),    &[Heal],                      Failover,  "the member in use never replies"),
     row("dead-host",    InUse,             &[],            Fault(SILENT),  &[Heal],                      Failover,  "the member in use is unreachable"),
     row("no-quorum",    InUse,             &[],            Isolate,        &[Heal],                      Failover,  "the member in use answers, but has no quorum"),
+    // Unlike dead-host and start-member-down, where only the service loses the member, this includes the member's
+    // return, when it answers clients before it has a quorum.
     // With the leader that etcd happens to have, a service that cannot fail over would pass two runs of three.
     row("election",     UnusedThenBusiest, &[MakeLeader],  Unplug,         &[Heal],                      Failover,  "the leader's host is dead for everyone"),
     row("election",     Leader,            &[],            Unplug,         &[Heal],                      Failover,  "the leader's host is dead for everyone"),

@@ -3,7 +3,8 @@
 //! drill chooses their number only for rounds that share nothing with each other, which are those of `--leads`. The
 //! first job then runs alone until it has observed the service without a fault.
 //!
-//! A round that other jobs may have decided is set aside, and runs once more in a second pass with fewer jobs.
+//! A round that other jobs may have decided is set aside, and runs once more in a second pass with fewer jobs. A
+//! failure alone never sets a round aside, because a second try could let a flaky service pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;

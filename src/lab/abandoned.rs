@@ -61,7 +61,7 @@ pub(crate) fn remove_abandoned(find_work: FindWork) -> Vec<String> {
         let Ok(file) = File::options().write(true).open(lock_path(lab)) else { continue };
         let Ok(_lock) = Flock::lock(file, FlockArg::LockExclusiveNonblock) else { continue };
 
-        // The previous holder of the lock may just have removed the lab.
+        // The previous lock owner may just have removed the lab.
         let nodes = nodes(lab);
         if nodes.is_empty() || nodes.iter().any(has_invisible_etcd) {
             continue;

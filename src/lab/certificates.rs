@@ -32,7 +32,7 @@ pub(crate) struct Certificates {
 }
 
 impl Certificates {
-    /// The holder of the certificate that all clients share. The other holders are the members.
+    /// The subject of the certificate that all clients share. The other subjects are the members.
     pub(crate) const CLIENT: &str = "client";
 
     /// A member's certificate is valid only for its own name and addresses.
@@ -54,17 +54,17 @@ impl Certificates {
         self.certificate(CA)
     }
 
-    pub(crate) fn certificate(&self, holder: &str) -> PathBuf {
-        self.directory_of(holder).join(format!("{holder}.crt"))
+    pub(crate) fn certificate(&self, subject: &str) -> PathBuf {
+        self.directory_of(subject).join(format!("{subject}.crt"))
     }
 
-    pub(crate) fn key(&self, holder: &str) -> PathBuf {
-        self.directory_of(holder).join(format!("{holder}.key"))
+    pub(crate) fn key(&self, subject: &str) -> PathBuf {
+        self.directory_of(subject).join(format!("{subject}.key"))
     }
 
     /// The files that a client needs share a directory, which a container can mount.
-    fn directory_of(&self, holder: &str) -> PathBuf {
-        if [Self::CLIENT, CA].contains(&holder) {
+    fn directory_of(&self, subject: &str) -> PathBuf {
+        if [Self::CLIENT, CA].contains(&subject) {
             self.private_directory().join("client")
         } else {
             self.directory.clone()
@@ -98,7 +98,7 @@ impl Certificates {
 
     fn issue_ca(&self) -> Result<Issuer<'static, KeyPair>> {
         let mut params = CertificateParams::default();
-        params.distinguished_name = subject("CA");
+        params.distinguished_name = distinguished_name("CA");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
 
@@ -107,10 +107,10 @@ impl Certificates {
         Ok(Issuer::new(params, key))
     }
 
-    fn issue_to(&self, holder: &str, hosts: Vec<String>, issuer: &Issuer<KeyPair>) -> Result<()> {
-        let is_client = holder == Self::CLIENT;
+    fn issue_to(&self, subject: &str, hosts: Vec<String>, issuer: &Issuer<KeyPair>) -> Result<()> {
+        let is_client = subject == Self::CLIENT;
         let mut params = CertificateParams::new(hosts)?;
-        params.distinguished_name = subject(holder);
+        params.distinguished_name = distinguished_name(subject);
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // A member's gateway is a client of the member itself.
@@ -119,15 +119,15 @@ impl Certificates {
         params.use_authority_key_identifier_extension = true;
 
         let key = KeyPair::generate()?;
-        write(&self.certificate(holder), &params.signed_by(&key, issuer)?.pem(), PUBLIC)?;
-        write(&self.key(holder), &key.serialize_pem(), if is_client { PUBLIC } else { SECRET })
+        write(&self.certificate(subject), &params.signed_by(&key, issuer)?.pem(), PUBLIC)?;
+        write(&self.key(subject), &key.serialize_pem(), if is_client { PUBLIC } else { SECRET })
     }
 }
 
-fn subject(holder: &str) -> DistinguishedName {
+fn distinguished_name(subject: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::OrganizationName, "playdead lab");
-    name.push(DnType::OrganizationalUnitName, holder);
+    name.push(DnType::OrganizationalUnitName, subject);
     name
 }
 

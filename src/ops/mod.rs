@@ -44,7 +44,7 @@ pub(crate) use request::{
 };
 pub(crate) use resolve::fault::prepare_fault;
 pub(crate) use resolve::lab_route::lacks_lab_route;
-pub(crate) use roles::{holders, is_host_name, peer_roles, roles};
+pub(crate) use roles::{is_host_name, nodes_with_roles, peer_roles, roles};
 pub(crate) use status::{FaultStatus, StatusReport, status};
 pub(crate) use subject::{expand_aliases, expand_selectors, peer_selectors};
 pub(crate) use sudo::{Call, FaultCall, ObserverCall};

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use super::remote::{Operation, call};
 use super::request::{ProbeCall, ProbeRequest};
-use super::roles::with_role_holders;
+use super::roles::expand_roles;
 use super::targets::{TargetSelector, Targets, only};
 use crate::cluster::{Cluster, socket_addresses, suggest_nodes};
 use crate::inject::{NetnsSelector, NetnsTarget};
@@ -48,7 +48,7 @@ pub(super) fn resolve_probe(
     let from = from.iter().map(|name| open_origin(name)).collect::<Result<Vec<_>>>()?;
     let origins =
         from.iter().map(|target| TargetSelector::Namespace(target.origin.clone())).chain(selectors.iter().cloned());
-    let peers = with_role_holders(cluster, &request.peers, &origins.collect::<Vec<_>>(), 0)?;
+    let peers = expand_roles(cluster, &request.peers, &origins.collect::<Vec<_>>(), 0)?;
     request.peers = cluster.substitute_nodes(&peers, &[])?;
     Ok(from)
 }

@@ -18,17 +18,17 @@ pub(super) fn resolve_roles<'a>(
 ) -> Result<Aliases> {
     let mut roles = peer_roles(cluster, peers, selectors);
     roles.extend(selectors.iter().filter_map(|selector| cluster.role(selector.node()?)));
-    holders(cluster, &roles, seed)
+    nodes_with_roles(cluster, &roles, seed)
 }
 
 /// Replaces the roles among peers that are used in the targets of `selectors` by their nodes.
-pub(super) fn with_role_holders(
+pub(super) fn expand_roles(
     cluster: &Cluster,
     peers: &[PeerSpec],
     selectors: &[TargetSelector],
     seed: u64,
 ) -> Result<Vec<PeerSpec>> {
-    Ok(holders(cluster, &peer_roles(cluster, peers, selectors), seed)?.expand_peers(peers))
+    Ok(nodes_with_roles(cluster, &peer_roles(cluster, peers, selectors), seed)?.expand_peers(peers))
 }
 
 /// The roles among peers that are used in the targets of `selectors`. A host named `followers` is no role.
@@ -70,7 +70,7 @@ pub(super) fn side_roles(cluster: &Cluster, sides: &Sides) -> Vec<Role> {
 }
 
 /// The nodes that have these roles now.
-pub(crate) fn holders(cluster: &Cluster, roles: &[Role], seed: u64) -> Result<Aliases> {
+pub(crate) fn nodes_with_roles(cluster: &Cluster, roles: &[Role], seed: u64) -> Result<Aliases> {
     let check = || check_health(Evidence::Active, cluster, &[], HEALTH_TIMEOUT);
     let found = Role::resolve(roles, cluster, seed, Role::ELECTION_TIMEOUT, check)?;
     // The role may be held by a host that playdead cannot ask, such as one with another version.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail};
 
-use super::roles::{peer_roles, with_role_holders};
+use super::roles::{expand_roles, peer_roles};
 use super::targets::TargetSelector;
 use crate::cluster::{Aliases, Cluster, Node, Role};
 use crate::error::Usage;
@@ -103,7 +103,7 @@ pub(super) fn resolve_remote_peers(
         return Ok(());
     }
     if cluster.has_remote_members() {
-        *peers = with_role_holders(cluster, peers, selectors, seed)?;
+        *peers = expand_roles(cluster, peers, selectors, seed)?;
     }
     *peers = cluster.expand_peers(peers)?;
     let mut remote = peers.clone();

@@ -39,9 +39,9 @@ impl Served {
     fn by(engine: &'static str) -> Self {
         let machine = Machine::with(&[engine]);
         machine.start(engine, "agent", "--network pdtest", "sleep infinity");
-        machine.start(engine, "holder", "--network pdtest -p 12379:2379", "sleep infinity");
+        machine.start(engine, "anchor", "--network pdtest -p 12379:2379", "sleep infinity");
         let at =
-            [SocketAddr::new(machine.address(engine, "holder"), 2379), format!("{OUTSIDE}:12379").parse().unwrap()];
+            [SocketAddr::new(machine.address(engine, "anchor"), 2379), format!("{OUTSIDE}:12379").parse().unwrap()];
         let (agent, client) = (machine.inside(engine, "agent"), machine.client());
         let served = Self { engine, machine, agent, client, at };
         served.serve("etcd");
@@ -50,7 +50,7 @@ impl Served {
 
     /// Starts etcd in a new container. `name` must be unused: `kill` returns before the engine has cleaned up.
     fn serve(&self, name: &str) {
-        self.machine.start_etcd(self.engine, name, "--network container:holder");
+        self.machine.start_etcd(self.engine, name, "--network container:anchor");
         self.wait();
     }
 
@@ -79,7 +79,7 @@ impl Served {
     /// In the container's own network, by its own address.
     fn inside(&self, kind: &str) -> Views {
         let ports = if kind == "dead-host" { String::new() } else { ":2379".into() };
-        self.fault("--container holder", &format!("{kind} {}{ports}", self.at[0].ip()))
+        self.fault("--container anchor", &format!("{kind} {}{ports}", self.at[0].ip()))
     }
 
     /// On the machine, by the published port.
@@ -125,7 +125,7 @@ fn a_container_looks_dead_as_a_real_one_does(engine: &'static str) {
     served.wait();
     let killed = served.really("kill etcd");
     served.serve("replacement");
-    let unplugged = served.watch(|| served.machine.unplug(engine, "holder"));
+    let unplugged = served.watch(|| served.machine.unplug(engine, "anchor"));
 
     for from in [0, 1] {
         assert_hung(&hung[from], &paused[from]);

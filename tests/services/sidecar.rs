@@ -40,12 +40,12 @@ impl Rig {
         let machine = Machine::with(&["docker"]);
         machine.run_script(&Script::new("tests/services/sidecar.sh", "build_image"));
         machine.start("docker", "agent", "--network pdtest", "sleep infinity");
-        machine.start("docker", "holder", "--network pdtest -p 2379:2379", "sleep infinity");
-        machine.start_etcd("docker", "etcd1", "--network container:holder");
+        machine.start("docker", "anchor", "--network pdtest -p 2379:2379", "sleep infinity");
+        machine.start_etcd("docker", "etcd1", "--network container:anchor");
         let clients = [
-            (machine.inside("docker", "agent"), SocketAddr::new(machine.address("docker", "holder"), 2379)),
+            (machine.inside("docker", "agent"), SocketAddr::new(machine.address("docker", "anchor"), 2379)),
             (machine.client(), format!("{OUTSIDE}:2379").parse().unwrap()),
-            (machine.inside("docker", "holder"), "127.0.0.1:2379".parse().unwrap()),
+            (machine.inside("docker", "anchor"), "127.0.0.1:2379".parse().unwrap()),
         ];
         let rig = Self { machine, clients };
         rig.wait_until_served();
@@ -175,9 +175,9 @@ fn faults_look_like_real_failures(rig: &Rig, sidecar: &mut Session) {
     rig.machine.done("docker unpause etcd1");
     rig.wait_until_served();
     let killed = rig.watch(|| drop(rig.machine.done("docker kill etcd1")));
-    rig.machine.start_etcd("docker", "replacement", "--network container:holder");
+    rig.machine.start_etcd("docker", "replacement", "--network container:anchor");
     rig.wait_until_served();
-    let unplugged = rig.watch(|| rig.machine.unplug("docker", "holder"));
+    let unplugged = rig.watch(|| rig.machine.unplug("docker", "anchor"));
     let outcomes = |seen: &[Observation]| seen.iter().map(|one| one.outcome.clone()).collect::<Vec<_>>();
     for client in 0..rig.clients.len() {
         // The timing of ACKs differs (see src/nft/compile/verdict_chains.rs).
@@ -191,7 +191,7 @@ fn faults_look_like_real_failures(rig: &Rig, sidecar: &mut Session) {
 fn a_restart_ends_the_fault_early(rig: &Rig, sidecar: &mut Session) {
     sidecar.done(&request(0));
     rig.machine.done("docker kill replacement");
-    rig.machine.done("docker restart -t 0 holder");
+    rig.machine.done("docker restart -t 0 anchor");
     let outcome = sidecar.done(&request(1));
     assert_eq!((&outcome["early_ends"][0]["cause"], &outcome["fails"]), (&json!("restarted"), &json!(true)));
     let is_gone = || Command::new("ss").arg("-Hltn").arg("sport = :2379").output().unwrap().stdout.is_empty();

@@ -28,20 +28,20 @@ END
 # answers CLIENT NODE: the node answers the client's request to the virtual address.
 answers() { [ "$(ip netns exec "$1" curl --silent --max-time 1 "http://$virtual_address")" = "$2" ]; }
 
-print_holders() {
+print_owners() {
   local node
   for node in "$@"; do
     [ -z "$(ip -n "$node" address show to "$virtual_address")" ] || echo "$node"
   done
 }
 
-# is_only_holder NODE OTHER...
-is_only_holder() { [ "$(print_holders "$@")" = "$1" ]; }
+# is_only_owner NODE OTHER...
+is_only_owner() { [ "$(print_owners "$@")" = "$1" ]; }
 
 observe() {
   # A backup that receives no advertisements takes the address after 2 s.
   never_happens "the victim answers at the virtual address" 4 answers n4 "$victim"
-  happens "only the survivor with the higher priority holds the virtual address" is_only_holder "$successor" n3
+  happens "only the survivor with the higher priority holds the virtual address" is_only_owner "$successor" n3
   happens "that survivor answers the client at the virtual address" answers n4 "$successor"
   happens "that survivor answers the other survivor at the virtual address" answers n3 "$successor"
 }
@@ -50,7 +50,7 @@ hosts 4
 # Without health checks, `partition --isolate` cuts the victim off from the client too, as the switch does.
 nodes 4
 for i in 1 2 3; do start_node "$i"; done
-eventually is_only_holder n1 n2 n3
+eventually is_only_owner n1 n2 n3
 eventually answers n4 n1
 
 case $variant in

@@ -75,13 +75,13 @@ impl Role {
         }
         Self::require_support(cluster)?;
         let resolve = |snapshot: &Snapshot| -> Result<Aliases> {
-            roles.iter().map(|role| Ok((role.name(), role.holders(cluster, snapshot, seed)?))).collect()
+            roles.iter().map(|role| Ok((role.name(), role.nodes(cluster, snapshot, seed)?))).collect()
         };
         Ok(resolve(&poll_health(limit, check, |snapshot| resolve(snapshot).is_ok())?))
     }
 
     /// Never empty.
-    fn holders(self, cluster: &Cluster, snapshot: &Snapshot, seed: u64) -> Result<Vec<String>> {
+    fn nodes(self, cluster: &Cluster, snapshot: &Snapshot, seed: u64) -> Result<Vec<String>> {
         let Some(leader) = snapshot.leader() else { bail!("{}; see `playdead quorum`", snapshot.why_no_leader()) };
         ensure!(
             cluster.node(leader).is_ok(),

@@ -111,7 +111,7 @@ impl FromStr for KernelSupport {
     }
 }
 
-/// Identifies the netlink socket that holds a fault on a kernel without owner tables.
+/// Identifies the holder of a fault by its netlink socket, on a kernel without owner tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display)]
 #[display("{port} {inode}")]
 pub struct Holder {

@@ -93,10 +93,10 @@ pub(crate) fn find(snapshot: &Snapshot, peers: &[ResolvedPeer], here: &[IpNet]) 
         return Ok(Processes { listener: Listener::Missing, ..Processes::default() });
     }
 
-    let holders = Holders::of(snapshot, &listening);
-    let pids = [holders.affected, of_units(peers.into_iter())].concat();
+    let listeners = ListeningProcesses::of(snapshot, &listening);
+    let pids = [listeners.affected, of_units(peers.into_iter())].concat();
     if pids.is_empty() {
-        let listener = if holders.has_exempt { Listener::Exempt } else { Listener::Hidden };
+        let listener = if listeners.has_exempt { Listener::Exempt } else { Listener::Hidden };
         return Ok(Processes { listener, ..Processes::default() });
     }
 
@@ -150,17 +150,17 @@ pub(in crate::inject) fn are_one_server(snapshot: &Snapshot, one: &Served, other
     if one.inode == other.inode {
         return true;
     }
-    let holders: Vec<_> = snapshot.processes().holders(&HashSet::from([one.inode])).collect();
-    let other_holders: Vec<_> = snapshot.processes().holders(&HashSet::from([other.inode])).collect();
-    if holders.is_empty() && other_holders.is_empty() {
+    let owners: Vec<_> = snapshot.processes().socket_owners(&HashSet::from([one.inode])).collect();
+    let other_owners: Vec<_> = snapshot.processes().socket_owners(&HashSet::from([other.inode])).collect();
+    if owners.is_empty() && other_owners.is_empty() {
         return one.at.is_ipv4() != other.at.is_ipv4();
     }
-    if holders.iter().any(|pid| other_holders.contains(pid)) {
+    if owners.iter().any(|pid| other_owners.contains(pid)) {
         return true;
     }
 
-    let Some(proxy) = holders.into_iter().find_map(Proxy::of) else { return false };
-    other_holders.into_iter().filter_map(Proxy::of).any(|other| proxy.has_same_server(&other))
+    let Some(proxy) = owners.into_iter().find_map(Proxy::of) else { return false };
+    other_owners.into_iter().filter_map(Proxy::of).any(|other| proxy.has_same_server(&other))
 }
 
 /// `None` if the kernel's rules cannot match cgroups.
@@ -170,27 +170,27 @@ fn in_rules(snapshot: &Snapshot, Group { id, level, path, .. }: Group) -> Option
 
 /// The processes that hold some listening sockets.
 #[derive(Default)]
-struct Holders {
+struct ListeningProcesses {
     affected: Vec<ProcessId>,
     has_exempt: bool,
 }
 
-impl Holders {
+impl ListeningProcesses {
     fn of(snapshot: &Snapshot, inodes: &HashSet<Inode>) -> Self {
-        let mut holders = Self::default();
+        let mut listeners = Self::default();
         if inodes.is_empty() {
-            return holders;
+            return listeners;
         }
-        for pid in snapshot.processes().holders(inodes) {
+        for pid in snapshot.processes().socket_owners(inodes) {
             // systemd holds the sockets of socket-activated services.
             let is_systemd = pid == ProcessId::INIT && Stat::of(pid).is_some_and(|stat| stat.name == "systemd");
             if is_systemd || is_test(snapshot.processes(), pid) {
-                holders.has_exempt = true;
+                listeners.has_exempt = true;
             } else {
-                holders.affected.push(pid);
+                listeners.affected.push(pid);
             }
         }
-        holders
+        listeners
     }
 }
 
@@ -214,7 +214,7 @@ pub(in crate::inject) fn listening_at(
 ) -> Result<Vec<ProcessId>> {
     let selected = snapshot.endpoints(protocols, |_| true)?.into_iter().filter(|endpoint| is_selected(endpoint.at));
     let inodes = selected.map(|endpoint| endpoint.inode).collect();
-    Ok(Holders::of(snapshot, &inodes).affected)
+    Ok(ListeningProcesses::of(snapshot, &inodes).affected)
 }
 
 fn of_units<'a>(peers: impl Iterator<Item = &'a ResolvedPeer>) -> Vec<ProcessId> {

@@ -36,7 +36,7 @@ impl Bystanders {
         let of_peers = listening_at(snapshot, &[Protocol::Tcp], |endpoint| peers.contains(endpoint))?;
         for tcp in sockets {
             let inodes = HashSet::from([tcp.inode]);
-            let Some(pid) = snapshot.processes().holders(&inodes).min() else { continue };
+            let Some(pid) = snapshot.processes().socket_owners(&inodes).min() else { continue };
             if !of_peers.contains(&pid)
                 && let Some(Stat { name, .. }) = Stat::of(pid)
             {

@@ -73,7 +73,7 @@ pub(super) fn stays_blocked_note(
     Ok(None)
 }
 
-/// Those of a share's `addresses` that this side of the partition has now. Pings the ones whose holder is unknown.
+/// Those of a share's `addresses` that this side of the partition has now. Pings the ones whose owner is unknown.
 pub(crate) fn taken_over(snapshot: &Snapshot, share: &Fault, addresses: &[IpAddr]) -> Result<Vec<IpAddr>> {
     let mut taken = snapshot.ips()?;
 

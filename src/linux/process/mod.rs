@@ -266,7 +266,7 @@ fn copy(pid: ProcessId, descriptor: i32) -> io::Result<Socket> {
 /// there is no such socket, or if no process that playdead may inspect has it.
 pub fn table_owner(ns: &NetNs, portid: u32) -> Result<Option<ProcessId>> {
     let Some(inode) = netfilter_socket(ns, portid)? else { return Ok(None) };
-    Ok(ProcessTable::default().holders(&[Inode(inode)].into()).next())
+    Ok(ProcessTable::default().socket_owners(&[Inode(inode)].into()).next())
 }
 
 /// The inode of the netfilter netlink socket with this port ID, if one is open.

@@ -146,7 +146,7 @@ impl ProcessTable {
     }
 
     /// The processes that have any of these sockets open.
-    pub(crate) fn holders(&self, inodes: &HashSet<Inode>) -> impl Iterator<Item = ProcessId> {
+    pub(crate) fn socket_owners(&self, inodes: &HashSet<Inode>) -> impl Iterator<Item = ProcessId> {
         self.pids().iter().copied().filter(|pid| !self.sockets(*pid).is_disjoint(inodes))
     }
 }

@@ -22,7 +22,7 @@ use crate::linux::process::users::Users;
 
 /// The test itself, which is an ancestor of playdead.
 pub(crate) const TEST_PROCESS: ProcessId = ProcessId(2);
-/// The holder of a socket that `/proc` does not show.
+/// The owner of a socket that `/proc` does not show.
 pub(crate) const HIDDEN_PROCESS: ProcessId = ProcessId::NONE;
 
 const LOOPBACK: u32 = 1;

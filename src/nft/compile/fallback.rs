@@ -17,20 +17,20 @@ const TCP_HEADER_WORDS: std::ops::RangeInclusive<u8> = 5..=15;
 
 /// Without owner tables, a held fault is written as a short lease, which its holder renews.
 pub(super) fn with_lease<'a>(fault: &'a Fault, facts: &NetnsFacts) -> Cow<'a, Fault> {
-    if needs_holder(fault, facts) {
+    if needs_owner_fallback(fault, facts) {
         Cow::Owned(Fault { lifetime: Lifetime::Lease(HOLD_LEASE), ..fault.clone() })
     } else {
         Cow::Borrowed(fault)
     }
 }
 
-fn needs_holder(fault: &Fault, facts: &NetnsFacts) -> bool {
+fn needs_owner_fallback(fault: &Fault, facts: &NetnsFacts) -> bool {
     fault.lifetime == Lifetime::Held && !facts.support.has(Feature::Owner)
 }
 
 /// Removes or replaces what the kernel would refuse.
 pub(super) fn adapt(tables: &mut Vec<Table>, fault: &Fault, facts: &NetnsFacts) {
-    if needs_holder(fault, facts) {
+    if needs_owner_fallback(fault, facts) {
         for table in tables.iter_mut() {
             table.holder = facts.holder;
         }

@@ -15,7 +15,7 @@ use self::partition::{involves_remote_node, prepare_partition};
 use self::sides::{may_name_remote_node, with_node_names};
 use super::prepared::Prepared;
 use super::request::{Injection, PrepareOptions, Subject};
-use super::roles::{holders, resolve_roles, roles, side_roles};
+use super::roles::{nodes_with_roles, resolve_roles, roles, side_roles};
 use super::subject::resolve_subjects;
 use super::targets::{TargetSelector, Targets};
 use crate::cluster::{Aliases, Cluster, suggest_container};
@@ -100,6 +100,6 @@ impl Injection {
 /// Replaces the addresses and roles among the sides by the names of their nodes.
 fn resolve_sides(cluster: &Cluster, request: &PartitionRequest) -> Result<Sides> {
     let sides = with_node_names(cluster, &request.sides)?;
-    let aliases = holders(cluster, &side_roles(cluster, &sides), request.seed)?;
+    let aliases = nodes_with_roles(cluster, &side_roles(cluster, &sides), request.seed)?;
     Ok(aliases.expand_sides(&sides))
 }

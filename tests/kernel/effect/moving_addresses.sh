@@ -104,7 +104,7 @@ test_one_address_among_several_fails_alone() {
   release 0
 }
 
-follows_its_holder() {
+follows_its_owner() {
   take_address n1
   hold partition --isolate n1 "$@"
   is_not_served n3
@@ -126,17 +126,17 @@ follows_its_holder() {
 
 # tier: slow
 test_in_a_partition_an_address_belongs_to_the_side_that_has_it_now() {
-  follows_its_holder --nodes nodes.toml
+  follows_its_owner --nodes nodes.toml
 }
 
 # tier: slow
 test_in_a_partition_of_remote_nodes_an_address_belongs_to_the_side_that_has_it_now() {
   sed -i 's/netns = "/via = "ip netns exec /' nodes.toml
-  follows_its_holder --nodes nodes.toml
+  follows_its_owner --nodes nodes.toml
 }
 
 # tier: slow
-test_a_connection_to_the_new_holder_is_no_leak() {
+test_a_connection_to_the_new_owner_is_no_leak() {
   take_address n1
   as='ip netns exec n2' member server 0.0.0.0:7000
   as='ip netns exec n3' member client 10.0.0.3:7001 10.0.0.100:7000

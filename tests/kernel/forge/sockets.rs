@@ -79,7 +79,7 @@ fn listeners(ns: &NetNs, protocol: Protocol) -> Vec<SocketAddr> {
 }
 
 #[test]
-fn the_holder_of_a_netfilter_socket_is_found_by_its_inode_alone() {
+fn the_owner_of_a_netfilter_socket_is_found_by_its_inode_alone() {
     let net = Net::wire();
     // A port id that is the id of another process, and a socket of another protocol with the same port id.
     let port = 1;

@@ -11,7 +11,7 @@ use crate::ops;
 
 /// Each name is a node, a role or `all`, with an optional `LAB/`. A node that is named twice is returned once.
 pub(super) fn nodes(names: &[String], default_lab: Option<&str>, verb: Verb) -> Result<Vec<Node>> {
-    let mut holders_by_lab = BTreeMap::new();
+    let mut roles_by_lab = BTreeMap::new();
     let mut selected = Vec::new();
     for full_name in names {
         let (lab, name) = lab::split_name(default_lab, full_name);
@@ -20,11 +20,11 @@ pub(super) fn nodes(names: &[String], default_lab: Option<&str>, verb: Verb) -> 
             all(&lab::choose(lab)?, verb)?
         } else if Role::parse(name).is_some() {
             let lab = lab::choose(lab)?;
-            if !holders_by_lab.contains_key(&lab) {
-                holders_by_lab.insert(lab.clone(), role_holders(&lab, names)?);
+            if !roles_by_lab.contains_key(&lab) {
+                roles_by_lab.insert(lab.clone(), resolve_roles(&lab, names)?);
             }
-            let holders = holders_by_lab[&lab].expand(name);
-            holders.iter().map(|holder| lab::node(Some(&lab), holder)).collect::<Result<_>>()?
+            let members = roles_by_lab[&lab].expand(name);
+            members.iter().map(|member| lab::node(Some(&lab), member)).collect::<Result<_>>()?
         } else {
             vec![lab::node(default_lab, full_name)?]
         };
@@ -47,8 +47,8 @@ fn all(lab: &str, verb: Verb) -> Result<Vec<Node>> {
 }
 
 /// Resolves all roles among the names at once, so that `leader` and `a-follower` cannot be the same member.
-fn role_holders(lab: &str, names: &[String]) -> Result<Aliases> {
+fn resolve_roles(lab: &str, names: &[String]) -> Result<Aliases> {
     let roles: Vec<_> = names.iter().filter_map(|name| Role::parse(lab::split_name(None, name).1)).collect();
     let cluster = Cluster::new(cluster::lab_nodes(Some(lab))?, OtherNames::Rejected);
-    ops::holders(&cluster, &roles, fastrand::u64(..))
+    ops::nodes_with_roles(&cluster, &roles, fastrand::u64(..))
 }

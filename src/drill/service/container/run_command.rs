@@ -176,9 +176,9 @@ fn check_options(options: &[RunOption], engine: EngineName, placement: Placement
     let has_terminal = active.iter().any(|option| option.name == "-t" || option.name == "--tty");
     let has_host_network = active.iter().any(|option| option.is_network() && option.value == "host");
     let is_docker = engine == EngineName::Docker;
-    let has_holder = is_docker && placement.has_private_lab;
+    let has_anchor = is_docker && placement.has_private_lab;
     // Beside an explicit `--network host`, the user already expects the engine to ignore published ports.
-    let refuses_ports = has_holder || !has_host_network;
+    let refuses_ports = has_anchor || !has_host_network;
 
     for option @ RunOption { name, value } in active {
         let advice = match name.as_str() {
@@ -200,7 +200,7 @@ fn check_options(options: &[RunOption], engine: EngineName, placement: Placement
             "-h" | "--hostname" if placement.has_private_lab => {
                 "remove it, because drill sets the container's host name"
             }
-            "--add-host" | "--dns" | "--dns-search" | "--dns-option" if has_holder => network_advice(placement),
+            "--add-host" | "--dns" | "--dns-search" | "--dns-option" if has_anchor => network_advice(placement),
             "--link" | "--pod" | "--ip" | "--ip6" | "--mac-address" | "--network-alias" => network_advice(placement),
             _ if name.starts_with("--health-") => "remove it, because the check's traffic would count as the service's",
             _ if option.is_network() && value != "host" => network_advice(placement),

@@ -91,14 +91,14 @@ impl Leak {
         }
     }
 
-    /// `holder` names the process that has the socket with an inode.
-    pub(super) fn describe(&self, holder: &dyn Fn(Inode) -> String) -> String {
+    /// `describe_owner` names the process that has the socket with an inode.
+    pub(super) fn describe(&self, describe_owner: &dyn Fn(Inode) -> String) -> String {
         match self {
             Self::Sent(Transfer { inode, from, to, bytes }) => {
-                format!("{} delivered {bytes} bytes from {from} to {to} despite the fault", holder(*inode))
+                format!("{} delivered {bytes} bytes from {from} to {to} despite the fault", describe_owner(*inode))
             }
             Self::Received(Transfer { inode, from, to, bytes }) => {
-                format!("{} received {bytes} bytes from {from} at {to} despite the fault", holder(*inode))
+                format!("{} received {bytes} bytes from {from} at {to} despite the fault", describe_owner(*inode))
             }
             Self::Frames { device, count } => {
                 format!("the dead host sent {count} frames on {device} despite the fault")

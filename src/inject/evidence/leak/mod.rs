@@ -114,7 +114,7 @@ impl<'a> CheckedFault<'a> {
         let leaks = self.leaks_since(baseline, &reading)?;
 
         let Some(worst) = leaks.iter().max_by_key(|leak| leak.bytes()) else { return Ok(None) };
-        let text = worst.describe(&|inode| describe_holder(&reading.snapshot, inode));
+        let text = worst.describe(&|inode| describe_socket_owner(&reading.snapshot, inode));
         Ok(Some(if leaks.len() > 1 { format!("{text} (and {} more)", leaks.len() - 1) } else { text }))
     }
 
@@ -155,10 +155,10 @@ impl<'a> CheckedFault<'a> {
 }
 
 /// Names the process that has this socket open.
-fn describe_holder(snapshot: &Snapshot, inode: Inode) -> String {
+fn describe_socket_owner(snapshot: &Snapshot, inode: Inode) -> String {
     let inodes = HashSet::from([inode]);
-    let holder = snapshot.processes().holders(&inodes).find_map(|pid| Some((pid, Stat::of(pid)?.name)));
-    holder.map_or("an unknown process".into(), |(pid, name)| format!("process {pid} ({name:?})"))
+    let owner = snapshot.processes().socket_owners(&inodes).find_map(|pid| Some((pid, Stat::of(pid)?.name)));
+    owner.map_or("an unknown process".into(), |(pid, name)| format!("process {pid} ({name:?})"))
 }
 
 /// The gap that a failed check leaves.

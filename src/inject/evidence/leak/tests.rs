@@ -177,12 +177,12 @@ fn an_address_belongs_to_the_side_of_a_partition_that_has_it_now() {
     let client = Description::host("10.0.0.1/24").neighbour("10.0.0.100").connection(CLIENT, CONNECTION);
     assert!(has_leak(&client, &share, CONNECTION, IDLE, RECEIVED));
 
-    let mut with_new_holder = share.clone();
-    with_new_holder.macs.connected.insert([0; 6]);
-    assert!(!has_leak(&client, &with_new_holder, CONNECTION, IDLE, RECEIVED));
+    let mut with_new_owner = share.clone();
+    with_new_owner.macs.connected.insert([0; 6]);
+    assert!(!has_leak(&client, &with_new_owner, CONNECTION, IDLE, RECEIVED));
 
-    let new_holder = Description::host("10.0.0.1/24 10.0.0.100/32").connection(SERVER, SERVED);
-    assert!(!has_leak(&new_holder, &share, SERVED, IDLE, DELIVERED));
+    let new_owner = Description::host("10.0.0.1/24 10.0.0.100/32").connection(SERVER, SERVED);
+    assert!(!has_leak(&new_owner, &share, SERVED, IDLE, DELIVERED));
 }
 
 #[test]

@@ -61,7 +61,7 @@ impl ContainerGroup {
             if is_abandoned && names.insert(word.to_owned()) {
                 let group = Self { engine: engine.clone(), name: word.into() };
                 group.remove_labelled(GROUP_LABEL)?;
-                group.remove_holder_image()?;
+                group.remove_anchor_image()?;
             }
         }
         Ok(names)

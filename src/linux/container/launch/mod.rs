@@ -89,7 +89,7 @@ impl ContainerGroup {
 
     /// Also undoes a [`create`](Self::create) that has stopped halfway.
     pub(crate) fn remove_all(&self) -> Result<()> {
-        let results = [self.remove_labelled(GROUP_LABEL), self.remove_holder_image(), self.remove_parent()];
+        let results = [self.remove_labelled(GROUP_LABEL), self.remove_anchor_image(), self.remove_parent()];
         let removed = all_of(results.into_iter().filter_map(Result::err).collect());
         removed.with_context(|| format!("cannot remove {}", self.describe()))
     }

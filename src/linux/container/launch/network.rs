@@ -2,7 +2,7 @@
 //!
 //! Podman has no daemon, so its "host" network is the namespace in which `podman run` is called.
 //!
-//! Docker can join only another container. So a *holder* container enters the namespace and sleeps there. Its image is
+//! Docker can join only another container. So an *anchor* container enters the namespace and sleeps there. Its image is
 //! empty and its programs are this host's, because nothing may be pulled, and the user's image may have no tools.
 
 use std::net::IpAddr;
@@ -18,7 +18,7 @@ use crate::linux::process::child::poll_until;
 
 /// The directories with `nsenter`, `sleep` and their libraries.
 const HOST_DIRECTORIES: [&str; 4] = ["/usr", "/bin", "/lib", "/lib64"];
-const HOLDER_OPTIONS: [&str; 6] = [
+const ANCHOR_OPTIONS: [&str; 6] = [
     "--detach",
     "--network=none",
     "--cap-drop=ALL",
@@ -27,7 +27,7 @@ const HOLDER_OPTIONS: [&str; 6] = [
     // SELinux would deny it the host's programs, whose labels must stay.
     "--security-opt=label=disable",
 ];
-const HOLDER_COMMAND: [&str; 4] = ["nsenter", "--net=/netns", "sleep", "infinity"];
+const ANCHOR_COMMAND: [&str; 4] = ["nsenter", "--net=/netns", "sleep", "infinity"];
 const ENTER_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Network {
@@ -56,39 +56,39 @@ impl ContainerGroup {
             None => Ok(on_host),
             Some(network) if self.engine.is_podman => Ok([on_host, network.name_options()].concat()),
             Some(network) => {
-                self.start_holder(network)
+                self.start_anchor(network)
                     .context("cannot connect Docker to the lab; its daemon must see this host's files and processes")?;
                 Ok(vec![format!("--network=container:{}", self.name)])
             }
         }
     }
 
-    fn start_holder(&self, network: &Network) -> Result<()> {
+    fn start_anchor(&self, network: &Network) -> Result<()> {
         self.engine.import_empty_image(&self.name)?;
 
         let namespace = NetNs::path_of_name(&network.netns)?;
         let mut run = vec!["run".into(), format!("--name={}", self.name)];
         run.extend(self.basic_options());
-        run.extend(HOLDER_OPTIONS.map(String::from));
+        run.extend(ANCHOR_OPTIONS.map(String::from));
         run.extend(network.name_options());
         run.push(format!("--mount=type=bind,source={},target=/netns", namespace.display()));
         for directory in HOST_DIRECTORIES.into_iter().filter(|directory| Path::new(directory).exists()) {
             run.push(format!("--mount=type=bind,source={directory},target={directory},readonly"));
         }
         run.push(self.name.clone());
-        run.extend(HOLDER_COMMAND.map(String::from));
+        run.extend(ANCHOR_COMMAND.map(String::from));
         self.engine.run(&run)?;
 
         let pid = self.engine.run(&["inspect", "--type=container", "--format={{.State.Pid}}", &self.name])?;
-        let holder = NetNs::path_of_pid(ProcessId(pid.parse()?));
+        let anchor_namespace = NetNs::path_of_pid(ProcessId(pid.parse()?));
         let wanted = NetNs::id_at(&namespace)?;
-        let has_entered = || NetNs::id_at(&holder).is_ok_and(|id| id == wanted);
-        poll_until(Instant::now() + ENTER_TIMEOUT, || has_entered() || !holder.exists());
+        let has_entered = || NetNs::id_at(&anchor_namespace).is_ok_and(|id| id == wanted);
+        poll_until(Instant::now() + ENTER_TIMEOUT, || has_entered() || !anchor_namespace.exists());
         ensure!(has_entered(), "drill's helper container has not entered the lab's network");
         Ok(())
     }
 
-    pub(super) fn remove_holder_image(&self) -> Result<()> {
+    pub(super) fn remove_anchor_image(&self) -> Result<()> {
         if !self.engine.is_podman && !self.engine.run(&["images", "--quiet", &self.name])?.is_empty() {
             self.engine.run(&["rmi", &self.name])?;
         }

@@ -19,9 +19,9 @@ use crate::linux::snapshot::description::ends;
 pub(super) const TO_SERVER: &str = "10.0.0.1:40000>10.0.0.2:80";
 pub(super) const FROM_SERVER: &str = "10.0.0.2:80>10.0.0.1:40000";
 
-/// The programs that hold sockets.
+/// The programs that own sockets.
 #[derive(Clone, Copy)]
-pub(super) enum Holder {
+pub(super) enum Owner {
     Client = 1,
     Server,
     /// It has started playdead.
@@ -33,27 +33,27 @@ pub(super) enum Holder {
 const SOCKETS_PER_PROCESS: u32 = 100_000;
 const LAST_SECOND: u64 = 9;
 
-fn inode(holder: Holder, port: u16) -> Inode {
-    Inode(holder as u32 * SOCKETS_PER_PROCESS + u32::from(port))
+fn inode(owner: Owner, port: u16) -> Inode {
+    Inode(owner as u32 * SOCKETS_PER_PROCESS + u32::from(port))
 }
 
 pub(super) fn process_of(inode: Inode) -> Option<SocketProcess> {
     let pid = inode.0 / SOCKETS_PER_PROCESS;
     let name = ["client", "server", "test"].get(pid.checked_sub(1)? as usize)?;
-    Some(SocketProcess { pid: ProcessId(pid), name: (*name).into(), is_caller: pid == Holder::Test as u32 })
+    Some(SocketProcess { pid: ProcessId(pid), name: (*name).into(), is_caller: pid == Owner::Test as u32 })
 }
 
 /// An established connection, given as `LOCAL>REMOTE`.
-pub(super) fn socket(holder: Holder, text: &str) -> Socket {
-    Socket::idle(ends(text), inode(holder, ends(text).0.port()))
+pub(super) fn socket(owner: Owner, text: &str) -> Socket {
+    Socket::idle(ends(text), inode(owner, ends(text).0.port()))
 }
 
 pub(super) fn client() -> Socket {
-    socket(Holder::Client, TO_SERVER)
+    socket(Owner::Client, TO_SERVER)
 }
 
 pub(super) fn server() -> Socket {
-    socket(Holder::Server, FROM_SERVER)
+    socket(Owner::Server, FROM_SERVER)
 }
 
 pub(super) fn in_state(state: TcpState, socket: Socket) -> Socket {
@@ -175,19 +175,19 @@ impl Case {
     }
 
     /// A server that listens in these seconds of the fault.
-    pub(super) fn listening(self, holder: Holder, at: &str, seconds: Range<u64>) -> Self {
+    pub(super) fn listening(self, owner: Owner, at: &str, seconds: Range<u64>) -> Self {
         let at: SocketAddr = at.parse().unwrap();
-        let listener = Served { at, protocol: Protocol::Tcp, inode: inode(holder, at.port()), queue_room: 1 };
+        let listener = Served { at, protocol: Protocol::Tcp, inode: inode(owner, at.port()), queue_room: 1 };
         self.with(|case| case.listeners.push((listener, seconds)))
     }
 
     /// A server that listens at the start, and stops before the second 5.
-    pub(super) fn stopped(self, holder: Holder, at: &str) -> Self {
-        self.listening(holder, at, 0..5)
+    pub(super) fn stopped(self, owner: Owner, at: &str) -> Self {
+        self.listening(owner, at, 0..5)
     }
 
-    pub(super) fn running(self, holder: Holder, at: &str) -> Self {
-        self.listening(holder, at, 0..LAST_SECOND + 1)
+    pub(super) fn running(self, owner: Owner, at: &str) -> Self {
+        self.listening(owner, at, 0..LAST_SECOND + 1)
     }
 
     /// Sets the time of the packets that follow. By default, they are recorded shortly before the end.

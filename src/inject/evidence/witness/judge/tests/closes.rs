@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::case::{Holder, client, in_state, orphan, process_of, server, socket};
+use super::case::{Owner, client, in_state, orphan, process_of, server, socket};
 use super::{DEAD_PROCESS, HUNG, on_client};
 use crate::fault::Kind;
 use crate::inject::evidence::witness::judge::{EndedClient, has_read_eof};
@@ -21,7 +21,7 @@ fn a_close_shows_in_the_descriptors() {
     assert!(ended().has_closed_any(&[server().inode].into()));
 
     let mut with_pool = ended();
-    let second = socket(Holder::Client, "10.0.0.1:40001>10.0.0.2:80");
+    let second = socket(Owner::Client, "10.0.0.1:40001>10.0.0.2:80");
     with_pool.connections.insert(second.inode, second);
     assert!(with_pool.has_closed_any(&[client().inode].into()));
 }
@@ -59,13 +59,13 @@ fn a_reset_is_noticed_by_a_read_or_a_write() {
 
 #[test]
 fn a_reconnect_is_a_socket_that_is_newer_than_the_heal() {
-    let new = socket(Holder::Client, "10.0.0.1:40001>10.0.0.2:80");
-    let of_other_program = socket(Holder::Test, "10.0.0.1:40001>10.0.0.2:80");
-    let accepted = Socket { cookie: 1, ..socket(Holder::Server, "10.0.0.2:80>10.0.0.1:40001") };
+    let new = socket(Owner::Client, "10.0.0.1:40001>10.0.0.2:80");
+    let of_other_program = socket(Owner::Test, "10.0.0.1:40001>10.0.0.2:80");
+    let accepted = Socket { cookie: 1, ..socket(Owner::Server, "10.0.0.2:80>10.0.0.1:40001") };
     let old = orphan(Closed, client());
-    let health_check = socket(Holder::Client, "10.0.0.1:62500>10.0.0.2:80");
-    let probe = socket(Holder::Client, "10.0.0.1:62250>10.0.0.2:80");
-    let to_other_server = socket(Holder::Client, "10.0.0.1:40001>10.0.0.3:80");
+    let health_check = socket(Owner::Client, "10.0.0.1:62500>10.0.0.2:80");
+    let probe = socket(Owner::Client, "10.0.0.1:62250>10.0.0.2:80");
+    let to_other_server = socket(Owner::Client, "10.0.0.1:40001>10.0.0.3:80");
     for (name, recent, expected) in [
         ("only the old connection", vec![old], false),
         ("an open connection", vec![old, new], true),

@@ -8,7 +8,7 @@ mod waiting;
 
 use std::time::Duration;
 
-use self::case::{Case, FROM_SERVER, Holder, TO_SERVER, client, flow, in_state, ip, orphan, server, socket};
+use self::case::{Case, FROM_SERVER, Owner, TO_SERVER, client, flow, in_state, ip, orphan, server, socket};
 use super::{Activity, Recording, without_sockets};
 use crate::fault::{Code, Connections, Direction, Kind, OpenConnections, ProgramScope, ResolvedScope};
 use crate::id::ProcessId;
@@ -65,12 +65,12 @@ fn a_connect_or_a_datagram_is_a_hit() {
         ),
         (
             "a client that uses another address",
-            dead_host().after(socket(Holder::Client, "10.0.0.1:40000>10.0.0.3:80")),
+            dead_host().after(socket(Owner::Client, "10.0.0.1:40000>10.0.0.3:80")),
             NONE,
         ),
         (
             "the program of a `command` health check",
-            dead_host().after(socket(Holder::Test, TO_SERVER)).new_flow(TO_SERVER),
+            dead_host().after(socket(Owner::Test, TO_SERVER)).new_flow(TO_SERVER),
             "test",
         ),
         ("a client that has given up", dead_host().new_flow(TO_SERVER), "local"),
@@ -81,7 +81,7 @@ fn a_connect_or_a_datagram_is_a_hit() {
         ),
         (
             "a client that cannot be inspected",
-            dead_host().after(socket(Holder::Hidden, TO_SERVER)).new_flow(TO_SERVER),
+            dead_host().after(socket(Owner::Hidden, TO_SERVER)).new_flow(TO_SERVER),
             "local",
         ),
         ("a client on another machine", on_server(DEAD_PROCESS).new_flow(TO_SERVER), "10.0.0.1"),
@@ -104,14 +104,14 @@ fn a_connect_or_a_datagram_is_a_hit() {
         (
             "a client of a dead host's own server",
             to_itself()
-                .after(socket(Holder::Client, "10.0.0.2:40000>10.0.0.2:80"))
+                .after(socket(Owner::Client, "10.0.0.2:40000>10.0.0.2:80"))
                 .new_flow("10.0.0.2:40000>10.0.0.2:80"),
             "client",
         ),
         (
             "the reply to that client",
             to_itself()
-                .after(socket(Holder::Client, "10.0.0.2:40000>10.0.0.2:80"))
+                .after(socket(Owner::Client, "10.0.0.2:40000>10.0.0.2:80"))
                 .new_flow("10.0.0.2:80>10.0.0.2:40000"),
             "client",
         ),
@@ -303,9 +303,9 @@ fn an_ack_is_a_hit_only_for_data_that_was_sent_during_the_fault() {
 #[test]
 fn a_close_is_a_hit_only_if_the_client_notices_it() {
     let with_fin = |has_unread_fin, socket| Socket { has_unread_fin, ..in_state(CloseWait, socket) };
-    let hidden = socket(Holder::Hidden, TO_SERVER);
-    let health_check = socket(Holder::Client, "10.0.0.1:62500>10.0.0.2:80");
-    let probe = socket(Holder::Client, "10.0.0.1:62250>10.0.0.2:80");
+    let hidden = socket(Owner::Hidden, TO_SERVER);
+    let health_check = socket(Owner::Client, "10.0.0.1:62500>10.0.0.2:80");
+    let probe = socket(Owner::Client, "10.0.0.1:62250>10.0.0.2:80");
     check(vec![
         ("the server closes an idle connection", dead_host().throughout(client()).close(FROM_SERVER), NONE),
         ("the fault has sent FIN", on_client(DEAD_PROCESS).before(client()).after(with_fin(true, client())), "client?"),
@@ -373,7 +373,7 @@ fn a_clients_own_close_is_a_hit_only_if_it_awaits_the_answer_or_has_noticed_the_
 #[test]
 fn a_nated_flow_belongs_to_the_sockets_at_its_ends() {
     let published = || Case::new("10.0.0.9", Kind::DeadHost, "10.0.0.9:8080").through_dnat("10.0.0.9:8080");
-    let dialled = socket(Holder::Client, "10.0.0.1:40000>10.0.0.9:8080");
+    let dialled = socket(Owner::Client, "10.0.0.1:40000>10.0.0.9:8080");
     check(vec![
         ("data from the backend", published().data(FROM_SERVER), "10.0.0.1"),
         ("data to the backend", published().data(TO_SERVER), "10.0.0.1"),
@@ -397,19 +397,19 @@ fn a_server_that_connects_to_itself_is_no_witness() {
     };
     let with_server_sockets = |sockets: &[Socket]| {
         let inodes = sockets.iter().map(|socket| socket.inode).collect();
-        between(Holder::Client, Holder::Server).with(|case| case.start.server_sockets = inodes)
+        between(Owner::Client, Owner::Server).with(|case| case.start.server_sockets = inodes)
     };
     let scope = ResolvedScope { program: ProgramScope::Pid(ProcessId(2)), id: 1 };
     check(vec![
-        ("one process", between(Holder::Server, Holder::Server), NONE),
+        ("one process", between(Owner::Server, Owner::Server), NONE),
         ("two processes of the server", with_server_sockets(&[client(), server()]), NONE),
         ("another program", with_server_sockets(&[server()]), "client"),
         ("the server as the client of another program", with_server_sockets(&[client()]), "client"),
-        ("two programs that cannot be inspected", between(Holder::Hidden, Holder::Hidden), "local"),
-        ("a test with its own server", between(Holder::Test, Holder::Test), "test"),
+        ("two programs that cannot be inspected", between(Owner::Hidden, Owner::Hidden), "local"),
+        ("a test with its own server", between(Owner::Test, Owner::Test), "test"),
         (
             "the program of a scope",
-            between(Holder::Server, Holder::Server).with(|case| case.fault.scope = Some(scope)),
+            between(Owner::Server, Owner::Server).with(|case| case.fault.scope = Some(scope)),
             "server",
         ),
     ]);
@@ -418,12 +418,12 @@ fn a_server_that_connects_to_itself_is_no_witness() {
 #[test]
 fn the_connect_of_a_failed_process_is_a_hit_only_if_another_program_listens_for_it() {
     let dials = || on_both(DEAD_PROCESS).outgoing("10.0.0.2:40000>10.0.0.1:81");
-    let own_listener = dials().running(Holder::Server, "10.0.0.1:81");
-    let inode = socket(Holder::Server, "10.0.0.1:81>10.0.0.2:40000").inode;
+    let own_listener = dials().running(Owner::Server, "10.0.0.1:81");
+    let inode = socket(Owner::Server, "10.0.0.1:81>10.0.0.2:40000").inode;
     check(vec![
-        ("another program", dials().running(Holder::Client, "10.0.0.1:81"), "client"),
+        ("another program", dials().running(Owner::Client, "10.0.0.1:81"), "client"),
         ("no listener, or one on another machine", dials(), NONE),
-        ("a listener at another address", dials().running(Holder::Client, "10.0.0.2:81"), NONE),
+        ("a listener at another address", dials().running(Owner::Client, "10.0.0.2:81"), NONE),
         ("the process itself", own_listener.with(|case| case.start.server_sockets.extend([inode])), NONE),
     ]);
 }
@@ -462,7 +462,7 @@ fn an_arp_request_is_a_hit_only_if_nothing_else_can_have_caused_it() {
 fn no_process_is_searched_for_in_vain() {
     assert_eq!(dead_host().throughout(client()).data(TO_SERVER).searched_sockets(), 1);
     assert_eq!(dead_host().throughout(in_state(CloseWait, client())).data(TO_SERVER).searched_sockets(), 0);
-    assert_eq!(on_client(Kind::Hush).running(Holder::Server, "10.0.0.2:80").searched_sockets(), 0);
+    assert_eq!(on_client(Kind::Hush).running(Owner::Server, "10.0.0.2:80").searched_sockets(), 0);
 }
 
 #[test]

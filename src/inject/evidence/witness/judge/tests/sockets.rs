@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::case::{Holder, TO_SERVER, client, fault, flow, in_state, ip, orphan, server, socket};
+use super::case::{Owner, TO_SERVER, client, fault, flow, in_state, ip, orphan, server, socket};
 use crate::fault::{Connections, Fault, Kind, Proto};
 use crate::inject::evidence::witness::judge::{Flow, SocketTable};
 use crate::linux::netlink::sockets::Socket;
@@ -13,20 +13,20 @@ fn dead_server() -> Fault {
 }
 
 fn health_check() -> Socket {
-    socket(Holder::Test, "10.0.0.1:62500>10.0.0.2:80")
+    socket(Owner::Test, "10.0.0.1:62500>10.0.0.2:80")
 }
 
 fn accepted_health_check() -> Socket {
-    socket(Holder::Server, "10.0.0.2:80>10.0.0.1:62500")
+    socket(Owner::Server, "10.0.0.2:80>10.0.0.1:62500")
 }
 
 fn unrelated() -> Socket {
-    socket(Holder::Client, "10.0.0.1:40000>10.0.0.3:80")
+    socket(Owner::Client, "10.0.0.1:40000>10.0.0.3:80")
 }
 
 #[test]
 fn a_flow_has_no_zone() {
-    let link_local = socket(Holder::Client, "[fe80::1%2]:40000>[fe80::2%2]:80");
+    let link_local = socket(Owner::Client, "[fe80::1%2]:40000>[fe80::2%2]:80");
     assert_eq!(Flow::sent_by(&link_local), flow("[fe80::1]:40000>[fe80::2]:80"));
 }
 
@@ -48,13 +48,13 @@ fn a_client_is_a_program_with_an_open_connection_to_the_peer() {
 
 #[test]
 fn only_idle_connections_without_a_peer_are_forgotten() {
-    let other_end = socket(Holder::Server, "10.0.0.3:80>10.0.0.1:40000");
+    let other_end = socket(Owner::Server, "10.0.0.3:80>10.0.0.1:40000");
     for (name, sockets, is_kept) in [
         ("a bystander", vec![unrelated()], false),
         ("a bystander with both ends", vec![unrelated(), other_end], false),
         ("a client", vec![client()], true),
         ("the peer's own end", vec![server()], true),
-        ("another port of the peer", vec![socket(Holder::Client, "10.0.0.1:40000>10.0.0.2:81")], true),
+        ("another port of the peer", vec![socket(Owner::Client, "10.0.0.1:40000>10.0.0.2:81")], true),
         ("closed", vec![orphan(FinWait1, unrelated())], true),
         ("closed at the other end", vec![unrelated(), orphan(FinWait1, other_end)], true),
         ("waiting for an ACK", vec![Socket { unsent: 1, ..unrelated() }], true),
@@ -90,7 +90,7 @@ fn the_other_ends_of_the_peers_open_connections_are_searched_for() {
 
 #[test]
 fn a_connection_that_its_client_has_closed_is_searched_for_only_if_there_is_no_other() {
-    let earlier = in_state(CloseWait, socket(Holder::Server, "10.0.0.2:80>10.0.0.1:40001"));
+    let earlier = in_state(CloseWait, socket(Owner::Server, "10.0.0.2:80>10.0.0.1:40001"));
     let missing = SocketTable::of(&[earlier, server()]).missing_clients(&dead_server());
     assert_eq!(missing, [(ip("10.0.0.1"), vec![client().ends()])].into());
     assert_eq!(SocketTable::of(&[earlier]).missing_clients(&dead_server()).len(), 1);
@@ -98,7 +98,7 @@ fn a_connection_that_its_client_has_closed_is_searched_for_only_if_there_is_no_o
 
 #[test]
 fn another_namespace_adds_only_what_the_target_lacks() {
-    let on_loopback = socket(Holder::Client, "127.0.0.1:40000>127.0.0.1:80");
+    let on_loopback = socket(Owner::Client, "127.0.0.1:40000>127.0.0.1:80");
     let mut table = SocketTable::of(&[server()]);
     table.add_linked(&[on_loopback, in_state(LastAck, server())]);
     table.add_other_ends(&[client(), unrelated()]);

@@ -70,7 +70,12 @@ PROGRAMS = {
     "redlock": Program("redlock", 10, "An `AbortSignal`", TIMER_AND_WAIT, server="redis"),
     "redis-semaphore": Program("redis-semaphore", 10, "`onLockLost`", TIMER_AND_WAIT, server="redis"),
     "psycopg": Program(
-        "psycopg", 10, "**None**: the job has other connections", SESSION_TIMER, user="nobody", server="postgresql"
+        "Unchecked lock (psycopg)",
+        10,
+        "**None**: the job has other connections",
+        SESSION_TIMER,
+        user="nobody",
+        server="postgresql",
     ),
     "django-pglock": Program(
         "django-pglock", 10, "An error in the job's next query", SESSION_TIMER, user="nobody", server="postgresql"
@@ -97,7 +102,7 @@ def folder_of(program: str) -> str:
 
 @dataclass(frozen=True)
 class Service:
-    """A program as its documentation shows it, or with its cure."""
+    """A program without its cure, or with it."""
 
     program: str
     is_fixed: bool

@@ -23,7 +23,7 @@ def start_job() -> None:
     Path(os.environ["PLAYDEAD_WORK"], "leader.pid").write_text(f"{os.getpid()}\n")
 
 
-def lead_as_documented(lock: Lock) -> None:
+def lead_with_defaults(lock: Lock) -> None:
     start_job()
     while True:
         time.sleep(RENEWAL_INTERVAL)
@@ -59,4 +59,4 @@ job_lock.acquire()
 if IS_FIXED:
     lead_with_timer(job_lock)
 else:
-    lead_as_documented(job_lock)
+    lead_with_defaults(job_lock)

@@ -46,16 +46,20 @@ jobs:
             target/etcd-services/records/
   leaders:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        server: [etcd, redis, postgresql, zookeeper, consul, kube-apiserver]
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
       - name: Drill the leaders
-        run: scripts/election-table >>"$GITHUB_STEP_SUMMARY"
+        run: scripts/election-table --server ${{ matrix.server }} --all-real >>"$GITHUB_STEP_SUMMARY"
       - uses: actions/upload-artifact@v7
         if: always()
         with:
-          name: election-table
+          name: election-table-${{ matrix.server }}
           path: |
             docs/evidence/elections.md
             target/election-table/records/

@@ -11,6 +11,7 @@ from collections import Counter
 from etcd_tables.lab import ADDRESSES
 
 from .host import Host, ip
+from .servers import Etcd, Server
 from .terms import Check, longest_pause
 
 CHECK_INTERVAL = 0.1
@@ -30,9 +31,9 @@ def count_segments(sockets: str) -> Counter[str]:
 
 
 class Copy:
-    def __init__(self, host: Host, server_network: str) -> None:
+    def __init__(self, host: Host, server: Etcd | Server) -> None:
         self.host = host
-        self.server_network = server_network
+        self.server = server
         self.checks: list[Check] = []
         self.ignored_until = 0.0
         self.should_run = False
@@ -80,11 +81,13 @@ class Copy:
         return all(thread.is_alive() for thread in self.threads) and longest_pause(self.checks) < CHECK_TIMEOUT
 
     def is_ready(self) -> bool:
+        if not self.list_sockets():
+            return False
         return not self.host.has_script("is-ready.sh") or self.host.succeeds([], "./is-ready.sh", CHECK_TIMEOUT)
 
     def list_sockets(self) -> str:
-        """Closed connections count too, because a client of etcd's JSON gateway may not keep one open."""
-        return subprocess.check_output(["ss", "-N", self.host.name, "-HOtani", "dst", self.server_network], text=True)
+        selection = ["state", self.server.SOCKET_STATE, "dst", self.server.NETWORK]
+        return subprocess.check_output(["ss", "-N", self.host.name, "-HOtni", *selection], text=True)
 
     def busiest_member(self, seconds: float) -> str:
         """The etcd member that sends the most segments in that time. Many clients connect to all, and use one."""
@@ -115,9 +118,9 @@ class Copy:
 
     def abort_connections(self, duration: float) -> int:
         """Returns the number of aborted connections. New ones fail for `duration` seconds."""
-        ip(self.host.name, "route", "add", "unreachable", self.server_network)
-        command = ["ss", "-N", self.host.name, "--no-header", "--kill", "--tcp", "dst", self.server_network]
+        ip(self.host.name, "route", "add", "unreachable", self.server.NETWORK)
+        command = ["ss", "-N", self.host.name, "--no-header", "--kill", "--tcp", "dst", self.server.NETWORK]
         aborted = subprocess.check_output(command, stderr=subprocess.DEVNULL).splitlines()
         time.sleep(duration)
-        ip(self.host.name, "route", "delete", "unreachable", self.server_network)
+        ip(self.host.name, "route", "delete", "unreachable", self.server.NETWORK)
         return len(aborted)

@@ -33,12 +33,12 @@ def main() -> int:
     versions = [prepare.output_of(str(ROOT / "scripts" / INSTALLER), name) for name in (args.name, program.server)]
     COMMAND.say(f"{versions[0].strip()}, on {program.server} {versions[1].strip()}")
 
-    command = ["./drill.sh", *args.options]
+    command = ["./drill.sh"]
     if os.geteuid() == 0 and program.user != "root":
         command.append(f"--user={program.user}")
     path = f"{playdead.parent}:{installed_directory(args.name)}/bin:{TOOLS}/bin:{os.environ['PATH']}"
     os.chdir(ROOT / folder_of(args.name))
-    os.execve(command[0], command, os.environ | {"PATH": path, "CLIENT": args.name})
+    os.execve(command[0], command + args.options, os.environ | {"PATH": path, "CLIENT": args.name})
 
 
 if __name__ == "__main__":

@@ -32,7 +32,7 @@ def describe_failure(cell: Cell, code: str) -> str:
 
 
 def render_cell(cell: Cell | None) -> str:
-    """A cell passes only if every run does, in drill and under the real failure."""
+    """A cell passes only if every drill does, and every real run that it has."""
     if cell is None:
         return "-"
     codes = {run.code for run in cell.drill + cell.real}

@@ -54,6 +54,13 @@ class Pair:
     third: Copy
     ttl: int
 
+    @property
+    def copies(self) -> list[Copy]:
+        return [self.leader, self.standby, self.third]
+
+    def leaders(self) -> list[Copy]:
+        return [copy for copy in self.copies if copy.leads()]
+
     def start(self) -> None:
         self.leader.start()
         if not wait_until(self.leader.leads, START_TIMEOUT):
@@ -62,35 +69,39 @@ class Pair:
 
     def add_standby(self, copy: Copy) -> None:
         copy.start()
-        if not wait_until(lambda: bool(copy.list_sockets()) and copy.is_ready(), START_TIMEOUT):
+        if not wait_until(copy.is_ready, START_TIMEOUT):
             raise NoVerdictError(f"{copy.host.name} did not become ready")
         time.sleep(SETTLE_TIME)
         if not self.leader.leads() or copy.leads():
             raise NoVerdictError("the leader changed before the failure")
 
     def require_leader(self) -> None:
-        if not wait_until(lambda: self.leader.leads() or self.standby.leads(), TAKEOVER_MARGIN - WATCH_MARGIN):
+        if not wait_until(lambda: bool(self.leaders()), TAKEOVER_MARGIN - WATCH_MARGIN):
             raise BrokenRuleError("no-leader")
 
-    def require_takeover(self, copy: Copy) -> None:
-        if not wait_until(copy.leads, self.ttl + TAKEOVER_MARGIN):
+    def require_takeover(self, *standbys: Copy) -> None:
+        def has_taken_over() -> bool:
+            return any(copy.leads() for copy in standbys)
+
+        if not wait_until(has_taken_over, self.ttl + TAKEOVER_MARGIN):
             raise BrokenRuleError("no-leader")
-        if wait_until(lambda: not copy.leads(), AFTER_TAKEOVER):
+        if wait_until(lambda: not has_taken_over(), AFTER_TAKEOVER):
             raise NoVerdictError("the takeover did not last")
 
     def watch_and_kill(self) -> None:
         """Some defects appear only when the killed leader returns."""
         time.sleep(self.ttl + WATCH_MARGIN)
         self.require_leader()
-        victim = self.leader if self.leader.leads() else self.standby
-        survivor = self.standby if victim is self.leader else self.leader
-        if survivor.leads():
-            raise NoVerdictError("there is no standby")
-        if not wait_until(survivor.is_ready, START_TIMEOUT):
+        leaders = self.leaders()
+        if len(leaders) != 1:
+            raise NoVerdictError("the leader is changing")
+        victim = leaders[0]
+        survivors = [copy for copy in self.copies if copy.should_run and copy is not victim]
+        if not wait_until(lambda: all(copy.is_ready() for copy in survivors), START_TIMEOUT):
             raise BrokenRuleError("not-rejoined")
 
         victim.kill()
-        self.require_takeover(survivor)
+        self.require_takeover(*survivors)
         victim.start()
         if not wait_until(victim.is_ready, START_TIMEOUT):
             raise BrokenRuleError("not-rejoined")
@@ -150,10 +161,10 @@ def leader_blips(pair: Pair) -> None:
         raise NoVerdictError("ss aborted no connection; it needs CONFIG_INET_DIAG_DESTROY")
 
     time.sleep(pair.ttl)
+    pair.require_leader()
     # On another server, a lock can belong to a connection.
     if isinstance(pair.server, Etcd) and any(check.leads for check in pair.standby.checks):
         raise BrokenRuleError("needless-takeover")
-    pair.require_leader()
 
 
 def server_restart(pair: Pair) -> None:
@@ -190,7 +201,6 @@ def three_copies(pair: Pair) -> None:
     pair.standby.kill()
     time.sleep(pair.ttl + OUTAGE_MARGIN)
     pair.add_standby(pair.standby)
-    pair.third.kill()
     pair.watch_and_kill()
 
 
@@ -210,7 +220,7 @@ COUNTERPARTS = {
 
 
 def run_round(pair: Pair, name: str) -> Run | None:
-    """Two leaders are evidence enough. Every other result needs a whole round without a pause."""
+    """Two leaders are evidence enough. Every other result needs a live server, and a round without a pause."""
     run: Run | None = Run("ok")
     try:
         pair.start()
@@ -221,10 +231,11 @@ def run_round(pair: Pair, name: str) -> Run | None:
         pair.leader.host.note(f"no verdict: {error}")
         run = None
 
-    copies = [pair.leader, pair.standby, pair.third]
-    if both_led := sum(overlap(one.checks, other.checks) for one, other in itertools.combinations(copies, 2)):
+    if both_led := sum(overlap(one.checks, other.checks) for one, other in itertools.combinations(pair.copies, 2)):
         return Run("two-leaders", both_led)
-    return run if all(copy.was_observed_throughout() for copy in copies) else None
+    if isinstance(pair.server, Server) and not pair.server.host.is_running():
+        return None
+    return run if all(copy.was_observed_throughout() for copy in pair.copies) else None
 
 
 def main() -> None:
@@ -242,7 +253,7 @@ def main() -> None:
         copies = []
         for number in (1, 2, 3):
             host = Host(f"copy{number}", f"10.77.0.2{number}", example, shared, log)
-            copies.append(stack.enter_context(closing(Copy(host, server.NETWORK))))
+            copies.append(stack.enter_context(closing(Copy(host, server))))
         leader, standby, third = copies
         pair = Pair(server, leader, standby, third, example.ttl)
         if run := run_round(pair, name):

@@ -18,14 +18,16 @@ SCRIPT_TIMEOUT = 30
 # The namespace tracks connections only from the moment that a rule needs it, so the firewall knows no earlier one.
 FIREWALL = """
 table inet firewall {
-    chain input { type filter hook input priority 0; iif eth0 ct state invalid drop; }
-    chain output { type filter hook output priority 0; oif eth0 ct state invalid drop; }
+    chain input { type filter hook input priority 0; iifname eth0 ct state invalid drop; }
+    chain output { type filter hook output priority 0; oifname eth0 ct state invalid drop; }
 }
 """
 
 
 class Etcd:
     NETWORK = "10.77.0.8/29"
+    # A client of the JSON gateway may not keep a connection open.
+    SOCKET_STATE = "all"
     VARIABLES: ClassVar = {"ETCD_ENDPOINTS": ENDPOINTS, "ETCDCTL_ENDPOINTS": ENDPOINTS}
 
     def __init__(self, playdead: str) -> None:
@@ -41,6 +43,7 @@ class Etcd:
 
 class Server:
     NETWORK = f"{ADDRESS}/32"
+    SOCKET_STATE = "established"
     VARIABLES: ClassVar = {"PLAYDEAD_SERVER": ADDRESS}
 
     def __init__(self, host: Host) -> None:
@@ -67,6 +70,8 @@ class Server:
     def start_firewall(self) -> None:
         """Like a firewall that has lost its state, it drops every connection whose SYN it has not seen."""
         self.host.note("starting a firewall")
+        # This loads conntrack's module, without which the setting does not exist.
+        subprocess.run(["nft", "--check", "--file", "-"], input=FIREWALL, text=True, check=True)
         on_host = ["ip", "netns", "exec", self.host.name]
         subprocess.run([*on_host, "sysctl", "--quiet", "net.netfilter.nf_conntrack_tcp_loose=0"], check=True)
         subprocess.run([*on_host, "nft", "--file", "-"], input=FIREWALL, text=True, check=True)

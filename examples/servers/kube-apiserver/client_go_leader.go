@@ -37,8 +37,17 @@ type lockWithTimer struct {
 	timer *time.Timer
 }
 
+func (lock *lockWithTimer) Create(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
+	return lock.restartTimer(record, lock.Interface.Create(ctx, record))
+}
+
 func (lock *lockWithTimer) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
-	if err := lock.Interface.Update(ctx, record); err != nil {
+	return lock.restartTimer(record, lock.Interface.Update(ctx, record))
+}
+
+// restartTimer does so if writing the record returned no error.
+func (lock *lockWithTimer) restartTimer(record resourcelock.LeaderElectionRecord, err error) error {
+	if err != nil {
 		return err
 	}
 	if lock.timer != nil {

@@ -40,18 +40,23 @@ async function leadAsDocumented() {
   );
 }
 
+// Ends the process before the lock can expire. The reply can be late, so the timer counts from the request.
+const startTimer = () => setTimeout(() => process.exit(1), STEP_DOWN_AFTER);
+
 async function leadWithTimer() {
   // ioredis replaces a connection only after this timeout.
   const redlock = new Redlock([new Redis(HOST, { socketTimeout: TTL / 5 })], { retryCount: 0 });
   let lock = await retry(() => redlock.acquire(["job"], TTL));
 
-  const timer = setTimeout(() => process.exit(1), STEP_DOWN_AFTER);
+  let timer = startTimer();
   // A restart makes Redis forget the lock, so the old leader may work until its timer fires.
   setTimeout(startJob, STEP_DOWN_AFTER + TTL / 10);
   while (true) {
     await sleep(TTL / 10);
+    const nextTimer = startTimer();
     lock = await lock.extend(TTL);
-    timer.refresh();
+    clearTimeout(timer);
+    timer = nextTimer;
   }
 }
 

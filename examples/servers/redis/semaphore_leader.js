@@ -22,21 +22,26 @@ async function leadAsDocumented() {
   startJob();
 }
 
+// Ends the process before the lock can expire. The reply can be late, so the timer counts from the request.
+const startTimer = () => setTimeout(() => process.exit(1), STEP_DOWN_AFTER);
+
 async function leadWithTimer() {
   // ioredis replaces a connection only after this timeout.
   const client = new Redis(HOST, { socketTimeout: TTL / 5 });
   const mutex = new Mutex(client, "job", { ...WAIT_FOREVER, refreshInterval: 0 });
   await mutex.acquire();
 
-  const timer = setTimeout(() => process.exit(1), STEP_DOWN_AFTER);
+  let timer = startTimer();
   // A restart makes Redis forget the lock, so the old leader may work until its timer fires.
   setTimeout(startJob, STEP_DOWN_AFTER + TTL / 10);
   // With these options, acquire() refreshes the lock, or throws if it is lost.
   const held = { lockTimeout: TTL, identifier: mutex.identifier, acquiredExternally: true, refreshInterval: 0 };
   while (true) {
     await sleep(TTL / 10);
+    const nextTimer = startTimer();
     await new Mutex(client, "job", held).acquire();
-    timer.refresh();
+    clearTimeout(timer);
+    timer = nextTimer;
   }
 }
 

@@ -10,7 +10,7 @@ from collections import Counter
 
 from etcd_tables.lab import ADDRESSES
 
-from .host import Host, ip
+from .host import Host
 from .servers import Etcd, Server
 from .terms import Check, longest_pause
 
@@ -20,6 +20,12 @@ RESTART_DELAY = 1
 # As in drill, a copy has this long after a start to remove its stale files, and after a freeze to notice a loss.
 START_TIME = 1
 THAW_TIME = 5
+# Unlike an unreachable route, this lets the resets of the aborted connections reach the server.
+REFUSE_CONNECTIONS = """
+table ip blip {
+    chain output { type filter hook output priority 0; ip daddr %s tcp flags == syn reject with tcp reset; }
+}
+"""
 
 
 def count_segments(sockets: str) -> Counter[str]:
@@ -117,10 +123,10 @@ class Copy:
         self.host.send(signal.SIGCONT)
 
     def abort_connections(self, duration: float) -> int:
-        """Returns the number of aborted connections. New ones fail for `duration` seconds."""
-        ip(self.host.name, "route", "add", "unreachable", self.server.NETWORK)
+        """Returns the number of aborted connections. New ones are refused for `duration` seconds."""
+        self.host.run_nft(REFUSE_CONNECTIONS % self.server.NETWORK)
         command = ["ss", "-N", self.host.name, "--no-header", "--kill", "--tcp", "dst", self.server.NETWORK]
         aborted = subprocess.check_output(command, stderr=subprocess.DEVNULL).splitlines()
         time.sleep(duration)
-        ip(self.host.name, "route", "delete", "unreachable", self.server.NETWORK)
+        self.host.run_nft("delete table ip blip")
         return len(aborted)

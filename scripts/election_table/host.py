@@ -108,6 +108,9 @@ class Host:
             self.send(signal.SIGKILL)
             time.sleep(0.01)
 
+    def run_nft(self, commands: str) -> None:
+        subprocess.run(["ip", "netns", "exec", self.name, "nft", "--file", "-"], input=commands, text=True, check=True)
+
     def unplug(self) -> None:
         self.note("unplugged")
         ip(SWITCH, "link", "set", self.name, "nomaster")

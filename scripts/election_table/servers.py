@@ -72,9 +72,9 @@ class Server:
         self.host.note("starting a firewall")
         # This loads conntrack's module, without which the setting does not exist.
         subprocess.run(["nft", "--check", "--file", "-"], input=FIREWALL, text=True, check=True)
-        on_host = ["ip", "netns", "exec", self.host.name]
-        subprocess.run([*on_host, "sysctl", "--quiet", "net.netfilter.nf_conntrack_tcp_loose=0"], check=True)
-        subprocess.run([*on_host, "nft", "--file", "-"], input=FIREWALL, text=True, check=True)
+        setting = "net.netfilter.nf_conntrack_tcp_loose=0"
+        subprocess.run(["ip", "netns", "exec", self.host.name, "sysctl", "--quiet", setting], check=True)
+        self.host.run_nft(FIREWALL)
 
 
 @contextmanager

@@ -32,9 +32,18 @@ def longest_pause(checks: list[Check]) -> float:
     return max((later.start - earlier.end for earlier, later in itertools.pairwise(checks)), default=0)
 
 
+def time_inside(checks: list[Check], terms: list[Term]) -> float:
+    """Returns the duration of the successful checks that lie wholly inside a term."""
+    total = 0.0
+    for check, term in itertools.product(checks, terms):
+        if check.leads and term.start <= check.start and check.end <= term.end:
+            total += check.end - check.start
+    return total
+
+
 def overlap(first: list[Check], second: list[Check]) -> float:
-    """Returns for how many seconds both copies led."""
+    """Returns for how many seconds both copies led. One check proves an overlap that is too short for a term."""
     total = 0.0
     for one, other in itertools.product(terms_of(first), terms_of(second)):
         total += max(0, min(one.end, other.end) - max(one.start, other.start))
-    return total
+    return total or time_inside(first, terms_of(second)) + time_inside(second, terms_of(first))

@@ -35,6 +35,8 @@ def checks(answers, duration=0.25):
         ("LLLLL.", "...LLL", 0.75),
         ("LL..LL", "..LL..", 0),
         ("LLL.LL", "LLLLLL", 2.5),
+        ("LLLLLL", "..L...", 0.25),
+        ("LLL...", "..L...", 0),
     ],
 )
 def test_an_overlap_lies_between_checks_of_both_copies(first, second, seconds):

@@ -17,7 +17,7 @@ function startJob() {
   writeFileSync(`${process.env.PLAYDEAD_WORK}/leader.pid`, `${process.pid}\n`);
 }
 
-// With `retryCount: -1`, a lock that took longer than its TTL to acquire counts as expired. So this retries instead.
+// A lock that took longer than its TTL to acquire counts as expired. So this retries instead of `retryCount: -1`.
 async function retry(attempt) {
   while (true) {
     try {
@@ -33,6 +33,9 @@ async function leadAsDocumented() {
   const redlock = new Redlock([new Redis(HOST)]);
   await retry(() =>
     redlock.using(["job"], TTL, async (signal) => {
+      // The signal needs a moment to report that the lock counts as expired.
+      await sleep(100);
+      if (signal.aborted) throw signal.error;
       startJob();
       await once(signal, "abort");
       process.exit(1);

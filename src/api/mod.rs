@@ -46,10 +46,12 @@ pub enum ErrorKind {
 impl Error {
     /// Returns the category of this error.
     pub fn kind(&self) -> ErrorKind {
-        match () {
-            () if is_of::<Usage>(&self.0) => ErrorKind::Usage,
-            () if is_of::<Missing>(&self.0) => ErrorKind::Missing,
-            () => ErrorKind::Failed,
+        if is_of::<Usage>(&self.0) {
+            ErrorKind::Usage
+        } else if is_of::<Missing>(&self.0) {
+            ErrorKind::Missing
+        } else {
+            ErrorKind::Failed
         }
     }
 }

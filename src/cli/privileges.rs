@@ -103,11 +103,15 @@ pub(super) fn nodes_behind<'a>(
 
 /// What to append to an error of exit code 4, so that the user can get the missing privileges.
 pub(super) fn advice(needs_sudo: bool, is_lab_exec: bool) -> String {
-    match () {
-        () if is_lab_exec && (has_no_new_privs() || has_dropped_sudo()) => LAB_EXEC_HINT.into(),
-        () if has_no_new_privs() => NO_NEW_PRIVS_HINT.into(),
-        () if has_dropped_sudo() => DROPPED_SUDO_HINT.into(),
-        () if needs_sudo && sudo::is_needed().unwrap_or(false) => format!("; run: {}", sudo::own_command()),
-        () => String::new(),
+    if is_lab_exec && (has_no_new_privs() || has_dropped_sudo()) {
+        LAB_EXEC_HINT.into()
+    } else if has_no_new_privs() {
+        NO_NEW_PRIVS_HINT.into()
+    } else if has_dropped_sudo() {
+        DROPPED_SUDO_HINT.into()
+    } else if needs_sudo && sudo::is_needed().unwrap_or(false) {
+        format!("; run: {}", sudo::own_command())
+    } else {
+        String::new()
     }
 }

@@ -64,8 +64,8 @@ such as leader, is resolved again for each round.";
 
 const KINDS_HELP: &str = "Failures to test, e.g. dead-host,power-cycle";
 const KINDS_DETAILS: &str = "\
-By default, drill runs every round of its form except slow and restore, or fewer on your own etcd cluster. The manual \
-describes each round.
+By default, drill runs every round of its form except slow and restore, or fewer on your own etcd cluster. See \
+docs/drills.md#rounds, and docs/elections.md#rounds for those of --leads.
 
 With PEER: dead-process, hung-process, dead-host, forgotten, power-cycle, slow. --server adds start-alone and \
 dead-behind-proxy.";

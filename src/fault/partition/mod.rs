@@ -177,10 +177,14 @@ impl fmt::Display for Partition {
         };
         line(std::iter::once(title).chain(self.nodes.iter().map(String::as_str)).collect())?;
         for (to, name) in self.nodes.iter().enumerate() {
-            let cell = |from| match () {
-                () if from == to => "-",
-                () if self.arrives(from, to) => "yes",
-                () => "cut",
+            let cell = |from| {
+                if from == to {
+                    "-"
+                } else if self.arrives(from, to) {
+                    "yes"
+                } else {
+                    "cut"
+                }
             };
             line(std::iter::once(name.as_str()).chain((0..self.nodes.len()).map(cell)).collect())?;
         }

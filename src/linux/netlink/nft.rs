@@ -98,15 +98,23 @@ impl Refused {
                 let alternative = ", or `unshare -rn` and `ip link set lo up` for a private network";
                 return remedy::denied_with(problem, Capability::NetAdmin, alternative);
             }
-            Errno::ENOENT | Errno::EOPNOTSUPP | Errno::EAFNOSUPPORT => match () {
-                () if wants("reject") => "the nft_reject module for this table's family",
-                () if wants("dup to") => "the modules nft_dup_ipv4 and nft_dup_ipv6 (CONFIG_NFT_DUP_IPV4 and _IPV6)",
-                () if wants("fib ") => "the module nft_fib_inet (CONFIG_NFT_FIB_INET)",
-                () if wants("numgen") => "the module nft_numgen (CONFIG_NFT_NUMGEN)",
-                () if wants("jhash") => "the module nft_hash (CONFIG_NFT_HASH)",
-                () if wants("counter") => "named counters (CONFIG_NFT_OBJREF, built in from Linux 5.0 on)",
-                () => "an nf_tables feature (CONFIG_NF_TABLES and its families, Linux 5.10 or later)",
-            },
+            Errno::ENOENT | Errno::EOPNOTSUPP | Errno::EAFNOSUPPORT => {
+                if wants("reject") {
+                    "the nft_reject module for this table's family"
+                } else if wants("dup to") {
+                    "the modules nft_dup_ipv4 and nft_dup_ipv6 (CONFIG_NFT_DUP_IPV4 and _IPV6)"
+                } else if wants("fib ") {
+                    "the module nft_fib_inet (CONFIG_NFT_FIB_INET)"
+                } else if wants("numgen") {
+                    "the module nft_numgen (CONFIG_NFT_NUMGEN)"
+                } else if wants("jhash") {
+                    "the module nft_hash (CONFIG_NFT_HASH)"
+                } else if wants("counter") {
+                    "named counters (CONFIG_NFT_OBJREF, built in from Linux 5.0 on)"
+                } else {
+                    "an nf_tables feature (CONFIG_NF_TABLES and its families, Linux 5.10 or later)"
+                }
+            }
             _ => return Missing::new(refusal),
         };
         Missing::new(format!(

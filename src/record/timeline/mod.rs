@@ -161,11 +161,14 @@ impl Page {
             #[expect(clippy::cast_precision_loss, reason = "a few dozen letters")]
             let width = if has_label { item.label.chars().count() as f64 * LETTER } else { -4.0 };
             // A label left of its bar is right-aligned, so that it ends at the bar in any font.
-            let (text, anchor, left, right) = match () {
-                () if width + 6.0 <= x1 - x0 => (x0 + 4.0, "start", x0, x1),
-                () if x1 + 4.0 + width <= LEFT + CHART => (x1 + 4.0, "start", x0, x1 + 4.0 + width),
-                () if x0 - 4.0 - width >= LEFT => (x0 - 4.0, "end", x0 - 4.0 - width, x1),
-                () => (LEFT, "start", LEFT, x1),
+            let (text, anchor, left, right) = if width + 6.0 <= x1 - x0 {
+                (x0 + 4.0, "start", x0, x1)
+            } else if x1 + 4.0 + width <= LEFT + CHART {
+                (x1 + 4.0, "start", x0, x1 + 4.0 + width)
+            } else if x0 - 4.0 - width >= LEFT {
+                (x0 - 4.0, "end", x0 - 4.0 - width, x1)
+            } else {
+                (LEFT, "start", LEFT, x1)
             };
             let lane = taken.iter().position(|end| *end + 4.0 <= left).unwrap_or(taken.len());
             let lane = lane.min(MAX_LANES - 1);

@@ -92,7 +92,7 @@ impl Invocation<'_> {
 
         let healed = self.report_end(&mut fault)?;
         self.report_verdict(&fault.name, &healed, code, early_heal);
-        Ok(self.exit(code, &healed.evidence))
+        Ok(self.choose_exit(code, &healed.evidence))
     }
 
     /// `code` is the command's exit code.
@@ -152,7 +152,7 @@ impl Invocation<'_> {
     }
 
     /// The command's own failure takes precedence.
-    fn exit(&self, code: u8, evidence: &FaultEvidence) -> Exit {
+    fn choose_exit(&self, code: u8, evidence: &FaultEvidence) -> Exit {
         if code != 0 {
             Exit::PassedOn(code)
         } else if evidence.verdict().fails(self.args.requires_hits()) {
@@ -171,7 +171,7 @@ impl Invocation<'_> {
                  --after",
             );
         }
-        self.exit(code, &FaultEvidence::default())
+        self.choose_exit(code, &FaultEvidence::default())
     }
 }
 

@@ -63,11 +63,11 @@ fn with_matches_the_client_before_it_is_masqueraded() {
         for (index, flow) in cut.iter().enumerate() {
             assert_eq!(flow.delivers(), [false; 2], "flow {index} of host {number}");
         }
-        for flow in &spared {
+        for flow in spared {
             flow.wait_until_it_works();
         }
         fault.heal().unwrap();
-        for flow in &cut {
+        for flow in cut {
             flow.wait_until_it_works();
         }
     }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::error::Missing;
 
 /// A digest of the types that cross a session. tests/unprivileged/protocol.rs computes it.
-const PROTOCOL: u32 = 0x4247_6ebd;
+const PROTOCOL: u32 = 0xd286_f9a7;
 
 /// Listed in docs/json.md, for clients.
 const CAPABILITIES: [&str; 12] = [

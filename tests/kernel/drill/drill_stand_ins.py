@@ -60,17 +60,22 @@ def in_background(function, *arguments):
     threading.Thread(target=function, args=arguments, daemon=True).start()
 
 
-def threads(hosts, timeout):
-    """node-postgres, HikariCP or redis-py: one worker has a timeout, the other may not, and connections lie idle."""
-    idle = [connect(hosts[0], None) for _ in range(3)]
-    query(idle[0])
-    idle[1].sendall(b"-")
+def workers(hosts, timeout):
+    """One worker has a timeout, and the other may not."""
     in_background(work, hosts[0], SHORT)
     work(hosts[0], timeout)
 
 
+def threads(hosts, timeout):
+    """node-postgres, HikariCP or redis-py: the two workers, beside connections that lie idle."""
+    idle = [connect(hosts[0], None) for _ in range(3)]
+    query(idle[0])
+    idle[1].sendall(b"-")
+    workers(hosts, timeout)
+
+
 def long_queries(hosts, timeout):
-    """The same, but the second worker sends its next slow query as soon as it has a reply."""
+    """Two workers, of which the second sends its next slow query as soon as it has a reply."""
     in_background(work, hosts[0], SHORT)
     work(hosts[0], timeout, b"s", 0)
 

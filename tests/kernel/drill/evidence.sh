@@ -101,6 +101,7 @@ test_the_fault_waits_for_a_moved_client_that_is_found_late() {
 }
 
 # beside_daemon COMMAND [HOST]: prints the script of a sound client that first daemonizes COMMAND.
+# COMMAND may start after the warm-up, when every write counts as a request, so each of its writes needs a reply.
 beside_daemon() { echo "($1 >/dev/null 2>&1 &); client ${2:-10.0.0.1} --timeout 0.7"; }
 
 # tier: slow
@@ -108,16 +109,16 @@ test_a_daemon_that_has_moved_to_another_cgroup_is_still_observed() {
   install_snap
   options='--down 2s --timeout 5s --kinds forgotten'
   for wrapper in '' setsid 'env -u PLAYDEAD_CLIENT'; do
-    drill 3 $options -- sh -c "$(beside_daemon "$wrapper snap threads 10.0.0.1")"
+    drill 3 $options -- sh -c "$(beside_daemon "$wrapper snap workers 10.0.0.1")"
     each_fault '.result == "failed" and (.stuck | length) == 1'
   done
-  drill 0 $options -- sh -c "$(beside_daemon 'setsid snap threads 10.0.0.1 --timeout 0.7')"
+  drill 0 $options -- sh -c "$(beside_daemon 'setsid snap workers 10.0.0.1 --timeout 0.7')"
 }
 
 # tier: slow
 test_without_cgroups_a_daemon_is_still_observed() {
   export PLAYDEAD_KERNEL_LACKS=cgroup
-  drill 3 --down 2s --timeout 5s --kinds forgotten -- sh -c "$(beside_daemon 'setsid stand-in threads 10.0.0.1')"
+  drill 3 --down 2s --timeout 5s --kinds forgotten -- sh -c "$(beside_daemon 'setsid stand-in workers 10.0.0.1')"
   each_fault '.result == "failed" and (.stuck | length) == 1'
 }
 
@@ -125,7 +126,7 @@ test_without_cgroups_a_daemon_is_still_observed() {
 test_a_daemon_counts_only_for_the_job_that_has_started_it() {
   install_snap
   # The first start is that of the round without a fault. Only the second one has a daemon.
-  daemon='{ mkdir first || ! mkdir second || setsid snap threads 10.0.0.1; }'
+  daemon='{ mkdir first || ! mkdir second || setsid snap workers 10.0.0.1; }'
   drill 3 --down 3s --timeout 5s --kinds dead-process,forgotten --jobs 2 -- sh -c "$(beside_daemon "$daemon")"
   holds '[.rounds[1:][].result] | sort == ["passed", "untested"]'
   holds '[.rounds[].reasons[]] | any(test("left the client.s cgroup"))'
@@ -146,7 +147,7 @@ test_a_daemon_of_a_container_engine_is_not_the_client() {
 # tier: slow
 test_a_moved_daemon_leaves_a_round_with_the_users_server_untested() {
   install_snap
-  client=$(beside_daemon 'setsid snap threads $PLAYDEAD_SERVER' '$PLAYDEAD_SERVER')
+  client=$(beside_daemon 'setsid snap workers $PLAYDEAD_SERVER' '$PLAYDEAD_SERVER')
   ends 3 sh -c 'playdead drill --server "client serve" --json --privileged --settle 300ms --down 2s --timeout 5s \
             --kinds forgotten -- sh -c "$0" >drill.json' "$client"
   each_fault '.result == "untested" and (.reasons[0] | test("left the client.s cgroup"))'

@@ -82,7 +82,9 @@ PROGRAMS = {
     ),
     "kazoo": Program("kazoo", 11, "**None** without a listener", EARLY_EXIT, server="zookeeper"),
     "curator": Program("Curator", 11, "`notLeader()`", server="zookeeper"),
-    "go-zookeeper": Program("go-zookeeper", 11, "`StateExpired`", EARLY_EXIT, server="zookeeper"),
+    "go-zookeeper": Program(
+        "go-zookeeper", 11, "`StateExpired`", f"{EARLY_EXIT}, or after 10 s without a session", server="zookeeper"
+    ),
     "consul-lock": Program(
         "consul lock", 45, "Built in", "The job reads its lock every 2 s, with a 5 s timeout", server="consul"
     ),

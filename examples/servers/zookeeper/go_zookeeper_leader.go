@@ -1,5 +1,5 @@
 // Runs a job under go-zookeeper's Lock, and exits when the session has expired.
-// Set FIXED=1 to exit as soon as the connection is lost.
+// Set FIXED=1 to exit as soon as the connection is lost, or if no session begins in time.
 package main
 
 import (
@@ -18,16 +18,32 @@ func startJob() error {
 	return os.WriteFile(os.Getenv("PLAYDEAD_WORK")+"/leader.pid", fmt.Appendln(nil, os.Getpid()), 0o644)
 }
 
-// exitOnLoss gets StateDisconnected before the session can expire. Only the server can report StateExpired.
-func exitOnLoss(event zk.Event) {
-	isFixed := os.Getenv("FIXED") != ""
-	if event.State == zk.StateExpired || (isFixed && event.State == zk.StateDisconnected) {
+func exitOnExpiry(event zk.Event) {
+	if event.State == zk.StateExpired {
 		log.Fatal(event.State)
 	}
 }
 
+// exitUnlessConnected gets StateDisconnected before the session can expire. Only the server can report StateExpired.
+func exitUnlessConnected() zk.EventCallback {
+	// The library would wait for over a minute if the server accepts the connection but never answers.
+	timer := time.AfterFunc(sessionTimeout, func() { log.Fatal("no session") })
+	return func(event zk.Event) {
+		switch event.State {
+		case zk.StateHasSession:
+			timer.Stop()
+		case zk.StateDisconnected:
+			log.Fatal(event.State)
+		}
+	}
+}
+
 func main() {
-	connection, _, err := zk.Connect([]string{"server:2181"}, sessionTimeout, zk.WithEventCallback(exitOnLoss))
+	var onEvent zk.EventCallback = exitOnExpiry
+	if os.Getenv("FIXED") != "" {
+		onEvent = exitUnlessConnected()
+	}
+	connection, _, err := zk.Connect([]string{"server:2181"}, sessionTimeout, zk.WithEventCallback(onEvent))
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -156,7 +156,7 @@ impl EtcdRound {
         lines.extend(self.last_messages.iter().map(|message| format!("service: {message}")));
         for copy in self.pair.iter().flat_map(|pair| &pair.copies) {
             lines.extend(copy.exits.last().map(|exit| format!("{} {exit}", copy.name)));
-            lines.extend(copy.last_messages.iter().map(|message| format!("{}: {message}", copy.name)));
+            lines.extend(copy.last_messages.iter().map(|message| format!("{} printed: {message}", copy.name)));
         }
         lines
     }
@@ -172,5 +172,32 @@ impl PairReport {
             }
         }
         parts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::record::round::{CopyReport, EtcdRound, PairReport};
+
+    #[test]
+    fn the_output_of_a_copy_does_not_read_as_a_finding() {
+        let copy = CopyReport {
+            name: "copy1".into(),
+            each_second: String::new(),
+            exits: Vec::new(),
+            last_messages: vec!["leading".into()],
+        };
+        let pair = PairReport {
+            ttl_ms: 5000.0,
+            leader: "copy1".into(),
+            copies: vec![copy],
+            both_led_ms: 0.0,
+            neither_led_ms: 0.0,
+            takeover_ms: None,
+            takeover_after_kill_ms: None,
+            is_step_down_unseen: false,
+        };
+        let round = EtcdRound { pair: Some(pair), ..EtcdRound::default() };
+        assert_eq!(round.service_lines(), ["copy1 printed: leading"]);
     }
 }

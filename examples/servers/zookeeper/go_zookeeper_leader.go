@@ -24,7 +24,8 @@ func exitOnExpiry(event zk.Event) {
 	}
 }
 
-// exitUnlessConnected gets StateDisconnected before the session can expire. Only the server can report StateExpired.
+// exitUnlessConnected returns a callback that exits at a disconnect, which comes before the session can expire.
+// It also starts a timer that exits if no session begins in time.
 func exitUnlessConnected() zk.EventCallback {
 	// The library would wait for over a minute if the server accepts the connection but never answers.
 	timer := time.AfterFunc(sessionTimeout, func() { log.Fatal("no session") })

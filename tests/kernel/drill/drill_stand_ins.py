@@ -61,7 +61,7 @@ def in_background(function, *arguments):
 
 
 def workers(hosts, timeout):
-    """One worker has a timeout, and the other may not."""
+    """Runs two workers: one with a short timeout, and one with `timeout`, which can be None."""
     in_background(work, hosts[0], SHORT)
     work(hosts[0], timeout)
 

@@ -1,4 +1,4 @@
-# Every test except Kubernetes and Vagrant, including the extra tier that .ci/run leaves out.
+# Every test except Kubernetes and Vagrant, including the extra tier that test.yml leaves out.
 name: all-tests
 on:
   schedule:

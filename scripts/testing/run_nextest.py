@@ -6,18 +6,16 @@ during the repetition.
 """
 
 import argparse
-import json
 import re
-import signal
 import subprocess
 import sys
 import time
-from dataclasses import dataclass
-from datetime import datetime
 from pathlib import Path
-from types import FrameType
-from xml.etree import ElementTree
 
+import selection
+from nextest import Nextest, Result, filtersets_for
+
+BAD_SELECTION = 2
 INTERRUPTED = 130
 MAX_FAILURES = 5
 """More failures than this usually have one cause, and repeating them all would take too long."""
@@ -27,6 +25,7 @@ LINES_FOR_ALL_FAILURES = 50
 LINES_FOR_ALL_REPETITIONS = 20
 LINES_FOR_INTERRUPTED_TEST = 8
 MAX_LINE_LENGTH = 400
+DEAREST_TESTS = 10
 HARNESS_LINES = re.compile(
     r"^(running 1 test|test \S+ \.\.\. FAILED|failures:(\n    \S+)?|test result: .*|note: run with `RUST_BACKTRACE.*)$",
     re.MULTILINE,
@@ -34,87 +33,16 @@ HARNESS_LINES = re.compile(
 """Rust's test harness prints these for every failure. They would push other failures out of the end of the log."""
 
 
-@dataclass
-class Result:
-    binary: str
-    name: str
-    has_failed: bool
-    seconds: float
-    ended_at: float
-    output: str
-
-    def __str__(self) -> str:
-        return f"{self.binary} {self.name}"
-
-
-@dataclass
-class Run:
-    status: int
-    results: list[Result]
-
-
 def say(text: str) -> None:
     print(f"test: {text}", file=sys.stderr)
 
 
-def parse_result(case: ElementTree.Element) -> Result:
-    seconds = float(case.attrib["time"])
-    return Result(
-        binary=case.attrib["classname"],
-        name=case.attrib["name"],
-        has_failed=case.find("failure") is not None or case.find("error") is not None,
-        seconds=seconds,
-        ended_at=datetime.fromisoformat(case.attrib["timestamp"]).timestamp() + seconds,
-        output=case.findtext("system-out", "") + "\n" + case.findtext("system-err", ""),
-    )
-
-
-class Nextest:
-    """Runs nextest in its own session, and passes on only the first signal.
-
-    An interrupt can arrive twice, from the terminal and from a calling script. After a second signal, nextest would
-    kill the tests before they have removed their files and cgroups.
-    """
-
-    def __init__(self, work: Path) -> None:
-        self.work = work
-        self.process: subprocess.Popen[bytes] | None = None
-        self.interrupted_at: float | None = None
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            signal.signal(number, self.interrupt)
-
-    def interrupt(self, _number: int, _frame: FrameType | None) -> None:
-        if self.interrupted_at is not None:
-            return
-        self.interrupted_at = time.time()
-        if self.process is not None:
-            self.process.terminate()
-
-    def was_cut_short(self, result: Result) -> bool:
-        return self.interrupted_at is not None and result.ended_at >= self.interrupted_at
-
-    def run(self, arguments: list[str], is_quiet: bool = False) -> Run:
-        report = self.work / "junit.xml"
-        report.unlink(missing_ok=True)
-        config = self.work / "junit.toml"
-        config.write_text(f"profile.default.junit.path = {json.dumps(str(report), ensure_ascii=False)}\n")
-
-        # Without setpriv, nextest would outlive a SIGKILL of the caller's process group.
-        command = ["setpriv", "--pdeathsig", "TERM", "cargo-nextest", "nextest", "run", "--ignore-default-filter"]
-        command += ["--cargo-metadata", str(self.work / "cargo.json")]
-        command += ["--binaries-metadata", str(self.work / "binaries.json")]
-        command += ["--tool-config-file", f"playdead:{config}"]
-        command += ["--config", "target.'cfg(all())'.runner = 'scripts/testing/run-binary'"]
-        output = subprocess.DEVNULL if is_quiet else None
-        self.process = subprocess.Popen(command + arguments, stdout=output, stderr=output, start_new_session=True)
-        # The signal may have arrived before there was a process to pass it to.
-        if self.interrupted_at is not None:
-            self.process.terminate()
-        status = self.process.wait()
-
-        if not report.exists():
-            return Run(status, [])
-        return Run(status, [parse_result(case) for case in ElementTree.parse(report).iter("testcase")])
+def report_cpu_time(results: list[Result]) -> None:
+    total = sum(result.cpu_seconds for result in results)
+    say(f"{len(results)} tests used {total:.0f} s of CPU time; these used the most:")
+    print("        CPU  elapsed", file=sys.stderr)
+    for result in sorted(results, key=lambda result: result.cpu_seconds, reverse=True)[:DEAREST_TESTS]:
+        print(f"  {result.cpu_seconds:7.1f} s {result.seconds:6.0f} s  {result.test}", file=sys.stderr)
 
 
 def excerpt(output: str, length: int) -> list[str]:
@@ -132,7 +60,7 @@ def excerpt(output: str, length: int) -> list[str]:
 
 
 def print_result(heading: str, result: Result, length: int) -> None:
-    say(f"{heading} after {result.seconds:.0f} s: {result}")
+    say(f"{heading} after {result.seconds:.0f} s: {result.test}")
     for line in excerpt(result.output, length):
         ending = " [...]" if len(line) > MAX_LINE_LENGTH else ""
         print(f"    {line[:MAX_LINE_LENGTH]}{ending}", file=sys.stderr)
@@ -158,16 +86,16 @@ def report_failures(nextest: Nextest, results: list[Result]) -> list[Result]:
 
 
 def repeat_alone(nextest: Nextest, failure: Result, excerpt_length: int) -> None:
-    run = nextest.run(["--filterset", f"binary_id(={failure.binary}) & test(={failure.name})"], is_quiet=True)
+    run = nextest.run(filtersets_for({failure.test}), is_quiet=True)
     if nextest.interrupted_at is not None:
         return
 
     if not run.results:
-        say(f"cannot repeat {failure}: nextest exited with {run.status}")
+        say(f"cannot repeat {failure.test}: nextest exited with {run.status}")
     elif run.results[0].has_failed:
         print_result("FAILED alone too", run.results[0], excerpt_length)
     else:
-        say(f"passed alone after {run.results[0].seconds:.0f} s, but the run still fails: {failure}")
+        say(f"passed alone after {run.results[0].seconds:.0f} s, but the run still fails: {failure.test}")
 
 
 def repeat_failures(nextest: Nextest, failures: list[Result]) -> None:
@@ -179,20 +107,58 @@ def repeat_failures(nextest: Nextest, failures: list[Result]) -> None:
         if time.monotonic() < deadline:
             repeat_alone(nextest, failure, LINES_FOR_ALL_REPETITIONS // len(failures))
         else:
-            say(f"no time to repeat {failure}")
+            say(f"no time to repeat {failure.test}")
+
+
+def select(nextest: Nextest, options: argparse.Namespace) -> list[str]:
+    """Returns the arguments that select the tests. A full run also puts its tests on record for --failed."""
+    if options.tier == "failed":
+        for test in sorted(selection.forget_removed_tests(nextest)):
+            say(f"a test that had not passed no longer exists: {test}")
+        return filtersets_for(selection.select_unpassed(nextest, options.filterset))
+
+    if options.tier == "gate":
+        partition = selection.partition_of_head()
+        say(f"the gate has the drills of {selection.GATE_DRILLS}, and --partition {partition} of the slow tier")
+        tests = selection.select_gate(nextest, options.filterset, partition)
+        if options.full_run:
+            selection.record_start(tests)
+        return filtersets_for(tests)
+
+    if options.full_run:
+        selection.record_start(nextest.list_tests("--filterset", options.filterset))
+    # nextest runs the union of all filtersets, so this one would cancel the caller's.
+    if options.filterset == "all()":
+        return []
+    return ["--filterset", options.filterset]
+
+
+def parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--tier", required=True, choices=["quick", "slow", "all", "gate", "failed"])
+    parser.add_argument("--filterset", required=True, help="the tier's tests, or those that it chooses from")
+    parser.add_argument("--full-run", action="store_true", help="report CPU times, and repeat each failed test alone")
+    parser.add_argument("work", type=Path, help="the directory with cargo.json and binaries.json")
+    parser.add_argument("arguments", nargs=argparse.REMAINDER, help="for cargo nextest run")
+    return parser.parse_args()
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--repeat-failures", action="store_true", help="run each failed test once more, alone")
-    parser.add_argument("work", type=Path, help="the directory with cargo.json and binaries.json")
-    parser.add_argument("arguments", nargs=argparse.REMAINDER, help="for cargo nextest run")
-    options = parser.parse_args()
-
+    options = parse_options()
     nextest = Nextest(options.work)
-    run = nextest.run(options.arguments)
+    try:
+        filtersets = select(nextest, options)
+    except (selection.SelectionError, subprocess.CalledProcessError) as error:
+        say(str(error))
+        return BAD_SELECTION
+
+    run = nextest.run(filtersets + options.arguments)
+    selection.record_results(run.results)
+    if options.full_run:
+        report_cpu_time(run.results)
+
     failures = report_failures(nextest, run.results)
-    if failures and options.repeat_failures and nextest.interrupted_at is None:
+    if failures and options.full_run and nextest.interrupted_at is None:
         repeat_failures(nextest, failures)
 
     if nextest.interrupted_at is not None:

@@ -6,7 +6,7 @@ mkdir -p /run/clone/{mocks,tests/{kernel,unprivileged},target/{debug,nextest/{de
 cd /run/clone || exit
 mkdir scripts
 cp -r "$REPOSITORY"/scripts/{demo,test,testing} scripts
-touch tests/{kernel,unprivileged}/main.rs target/debug/playdead
+touch tests/{kernel,unprivileged}/main.rs target/{debug/playdead,nextest/unpassed.txt}
 install -m 666 /dev/null /run/calls
 PATH=$PWD/mocks:$PATH
 

@@ -8,8 +8,28 @@ fn check(function: &str) {
 }
 
 #[testkit::slow_test]
-fn ci_runs_the_quick_and_slow_tiers_once_and_only_all_runs_the_extra_tier() {
+fn each_tier_runs_its_own_tests_and_only_all_runs_the_extra_tier() {
     check("selects_tiers");
+}
+
+#[testkit::slow_test]
+fn the_gates_of_eight_days_run_the_drills_each_time_and_each_other_slow_test_once() {
+    check("selects_the_gate");
+}
+
+#[testkit::slow_test]
+fn ci_prints_the_cpu_time_of_each_step_and_of_the_dearest_tests() {
+    check("reports_cpu_time");
+}
+
+#[testkit::slow_test]
+fn failed_runs_each_failure_until_it_has_passed() {
+    check("runs_only_the_failures");
+}
+
+#[testkit::slow_test]
+fn failed_also_runs_the_tests_that_an_interrupt_left_out() {
+    check("runs_what_an_interrupt_left_out");
 }
 
 #[test]

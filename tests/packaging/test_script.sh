@@ -17,6 +17,14 @@ echo 'fn main() {}' >src/main.rs
 touch src/lib.rs tests/{etcd,fidelity,kernel,packaging,services,stored,timing}/main.rs
 cargo generate-lockfile --offline
 
+# commit_at TIME
+commit_at() { GIT_COMMITTER_DATE=$1 git -c user.name=test -c user.email=test@localhost commit -q --allow-empty -m test; }
+git init -q
+commit_at 2027-01-01T12:00:00Z
+
+# set_gate_drills 'BINARY MODULE::NAME'...
+set_gate_drills() { printf 'playdead::%s\n' "$@" >.config/gate-drills.txt; }
+
 # set_runnable N: makes the machine seem to have that many runnable threads.
 set_runnable() { printf '0 0 0 %6d/999999 1\n' "$1" 1<>/run/loadavg; }
 set_runnable 1
@@ -55,10 +63,9 @@ selects_tiers() {
   add_test services d::unmarked true
   add_test services e::extra_tier true
   add_test services kubernetes::unmarked true
-  ln -sf test scripts/test-fresh
 
   starts 'a::quick' scripts/test
-  starts 'a::quick b::slow_tier d::unmarked kubernetes::unmarked' .ci/run
+  starts 'b::slow_tier d::unmarked kubernetes::unmarked' scripts/test --slow
   starts 'a::quick b::slow_tier c::extra_tier d::unmarked e::extra_tier' scripts/test --all --no-kubernetes
   starts 'a::quick b::slow_tier c::extra_tier' scripts/test etcd
   starts 'a::quick' scripts/test etcd -- --skip _tier
@@ -68,6 +75,100 @@ selects_tiers() {
   ends 100 scripts/test --all packaging
   ends 0 scripts/test --all packaging --no-vagrant
   says '1 test run: 1 passed' 'left out the tests that run Vagrant'
+}
+
+selects_the_gate() {
+  local name day
+  add_test etcd a::quick true
+  add_test etcd drill::slow_tier true
+  add_test etcd further::extra_tier true
+  add_test services image::unmarked true
+  add_test services kubernetes::unmarked true
+  for name in {b..z}; do add_test kernel "$name::slow_tier" true; done
+  set_gate_drills 'etcd drill::slow_tier' 'services image::unmarked'
+  echo 'echo "$*" >>/run/provisioned' >>scripts/provision
+
+  for day in {1..8}; do
+    commit_at "2027-01-0${day}T00:00:00Z"
+    : >/run/started
+    ends 0 scripts/test --gate
+    sort /run/started >"/run/day$day"
+  done
+  [ "$(sort /run/day? | uniq -c | grep -v ' 1 ' | xargs)" = '8 drill::slow_tier 8 image::unmarked' ]
+  [ "$(sort /run/day? | uniq -u | xargs)" = "$(echo {b..z}::slow_tier)" ]
+  not grep kubernetes /run/provisioned
+
+  # Only the commit's day in UTC counts.
+  commit_at 2027-01-09T13:59:59+14:00
+  TZ=Pacific/Kiritimati starts "$(xargs </run/day8)" scripts/test --gate
+  commit_at 2027-01-09T00:00:00Z
+  ln -sf test scripts/test-fresh
+  starts "a::quick $(xargs </run/day1)" .ci/run
+
+  set_gate_drills 'etcd renamed::slow_tier'
+  ends 2 scripts/test --gate
+  says 'names a test that is not in the slow tier: playdead::etcd renamed::slow_tier'
+  ends 2 scripts/test --gate etcd
+  says 'use a FILTER instead of a BINARY'
+}
+
+reports_cpu_time() {
+  local name
+  # Uses 2.1 s of CPU time, however busy the machine is.
+  printf '%s\n' '#!/usr/bin/python3' 'import time' 'while time.process_time() < 2.1: pass' | install /dev/stdin /run/burn
+  for name in {a..k}; do add_test etcd "$name::quick" true; done
+  add_test etcd sleeps::quick 'sleep 5'
+  add_test etcd burns::quick /run/burn
+  add_test etcd drill::slow_tier true
+  set_gate_drills 'etcd drill::slow_tier'
+  ln -sf test scripts/test-fresh
+  echo '[ "$1" = --only-fast ] || /run/burn' >>scripts/lint
+
+  ends 0 .ci/run
+  # shellcheck disable=SC2154 # `ends` sets $said.
+  tee log <<<"$said"
+  grep -A 12 '^test: 13 tests used' log | grep 'playdead::etcd' >dearest
+  [ "$(wc -l <dearest)" = 10 ]
+  sed -n 1p dearest | grep -E '^ +[2-9]\.[0-9] s .* playdead::etcd burns::quick$'
+  grep -E '^ci: fast lints: exit code 0 after [0-9]+ s, with 0 s of CPU time$' log
+  grep -E '^ci: slow lints: exit code 0 after [0-9]+ s, with 2 s of CPU time$' log
+  grep -E '^ci: fresh system: exit code 0 after [0-9]+ s, with ([2-9]|[0-9]{2,}) s of CPU time$' log
+}
+
+runs_only_the_failures() {
+  add_test etcd a::quick true
+  add_test etcd b::slow_tier '[ -e /run/fixed ]'
+  add_test etcd c::slow_tier true
+  add_test services d::unmarked false
+  add_test timing e::slow_tier '! mkdir /run/failed'
+  ends 2 scripts/test --failed
+  says 'no failed test is on record'
+
+  # Neither the repetition alone, which e passes, nor a run of other tests takes a failure off the record.
+  ends 100 scripts/test --slow
+  says 'passed alone'
+  starts 'a::quick' scripts/test
+  : >/run/started
+  ends 100 scripts/test --failed
+  [ "$(sort /run/started | xargs)" = 'b::slow_tier d::unmarked e::slow_tier' ]
+
+  touch /run/fixed
+  sed -i 's/^mod d /mod renamed /' tests/services/main.rs
+  starts 'b::slow_tier' scripts/test --failed
+  says 'no longer exists: playdead::services d::unmarked'
+  ends 2 scripts/test --failed
+}
+
+runs_what_an_interrupt_left_out() {
+  add_test services a::unmarked true
+  add_test timing b::slow_tier '[ -e /run/hanging ] || { touch /run/hanging; exec sleep infinity; }'
+  add_test timing c::slow_tier true
+
+  env scripts/test --slow >log 2>&1 &
+  DEADLINE=300 eventually test -e /run/hanging
+  kill $!
+  not wait $!
+  starts 'b::slow_tier c::slow_tier' scripts/test --failed
 }
 
 reports_failures() {
@@ -89,6 +190,7 @@ reports_failures_after_an_interrupt() {
   add_test services early::fails false
   add_test timing late::slow_tier \
     'echo still waiting; for i in $(seq 20); do setsid -f sleep 999; done; touch /run/hanging; exec sleep infinity'
+  set_gate_drills 'services early::fails' 'timing late::slow_tier'
 
   # A CI service signals only the script, and a terminal signals its process group.
   for signal in 'TERM ' 'INT ' 'INT -' 'TERM -' 'HUP -'; do
@@ -102,7 +204,7 @@ reports_failures_after_an_interrupt() {
     wait $! || code=$?
     [ $code = 130 ]
 
-    log_ends_with 'the assertion of early::fails' 'still waiting' 'test: interrupted after' 'slow tests: interrupted'
+    log_ends_with 'the assertion of early::fails' 'still waiting' 'test: interrupted after' "gate's tests: interrupted"
     [ "$(grep -oE '^test: (interrupted|FAILED) after .*: .*' log | cut -d ' ' -f 2,7 | xargs)" = \
       'interrupted late::slow_tier FAILED early::fails' ] || fail "$(tail -n 100 log)"
     [ "$(wc -l </run/started)" = 2 ]
@@ -149,6 +251,7 @@ waits_for_cpu() {
 stops_after_a_failed_lint() {
   add_test etcd a::quick true
   add_test etcd b::slow_tier true
+  set_gate_drills 'etcd b::slow_tier'
   ln -sf test scripts/test-fresh
   echo 'exit 1' >>scripts/lint
 
@@ -163,7 +266,7 @@ stops_after_a_failed_lint() {
   says 'unused variable'
   [ "$(</run/started)" = a::quick ]
 
-  # Lints that take longer do not delay the slow tests, and still fail the run.
+  # Lints that take longer do not delay the gate's tests, and still fail the run.
   rm scripts/lint /run/started
   install /dev/stdin scripts/lint <<'END'
 #!/bin/sh
@@ -173,5 +276,5 @@ echo late finding
 exit 101
 END
   ends 101 .ci/run
-  says 'late finding' 'slow tests: exit code 0'
+  says 'late finding' "gate's tests: exit code 0"
 }

@@ -25,7 +25,7 @@ LINES_FOR_ALL_FAILURES = 50
 LINES_FOR_ALL_REPETITIONS = 20
 LINES_FOR_INTERRUPTED_TEST = 8
 MAX_LINE_LENGTH = 400
-DEAREST_TESTS = 10
+COSTLIEST_TESTS = 10
 HARNESS_LINES = re.compile(
     r"^(running 1 test|test \S+ \.\.\. FAILED|failures:(\n    \S+)?|test result: .*|note: run with `RUST_BACKTRACE.*)$",
     re.MULTILINE,
@@ -41,7 +41,7 @@ def report_cpu_time(results: list[Result]) -> None:
     total = sum(result.cpu_seconds for result in results)
     say(f"{len(results)} tests used {total:.0f} s of CPU time; these used the most:")
     print("        CPU  elapsed", file=sys.stderr)
-    for result in sorted(results, key=lambda result: result.cpu_seconds, reverse=True)[:DEAREST_TESTS]:
+    for result in sorted(results, key=lambda result: result.cpu_seconds, reverse=True)[:COSTLIEST_TESTS]:
         print(f"  {result.cpu_seconds:7.1f} s {result.seconds:6.0f} s  {result.test}", file=sys.stderr)
 
 
@@ -114,12 +114,12 @@ def select(nextest: Nextest, options: argparse.Namespace) -> list[str]:
     """Returns the arguments that select the tests. A full run also puts its tests on record for --failed."""
     if options.tier == "failed":
         for test in sorted(selection.forget_removed_tests(nextest)):
-            say(f"a test that had not passed no longer exists: {test}")
+            say(f"dropped from --failed because the test no longer exists: {test}")
         return filtersets_for(selection.select_unpassed(nextest, options.filterset))
 
     if options.tier == "gate":
         partition = selection.partition_of_head()
-        say(f"the gate has the drills of {selection.GATE_DRILLS}, and --partition {partition} of the slow tier")
+        say(f"running the drills in {selection.GATE_DRILLS} and a part of the slow tier (--partition {partition})")
         tests = selection.select_gate(nextest, options.filterset, partition)
         if options.full_run:
             selection.record_start(tests)

@@ -48,7 +48,7 @@ def forget_removed_tests(nextest: Nextest) -> set[str]:
 def select_unpassed(nextest: Nextest, filterset: str) -> set[str]:
     tests = read_tests(UNPASSED) & nextest.list_tests("--filterset", filterset)
     if not tests:
-        raise SelectionError("no failed test is on record; run a tier first, e.g. scripts/test --slow")
+        raise SelectionError(f"no test to run: {UNPASSED} has no failure that this run can include")
     return tests
 
 

@@ -18,7 +18,7 @@ fn the_gates_of_eight_days_run_the_drills_each_time_and_each_other_slow_test_onc
 }
 
 #[testkit::slow_test]
-fn ci_prints_the_cpu_time_of_each_step_and_of_the_dearest_tests() {
+fn ci_prints_the_cpu_time_of_each_step_and_of_the_costliest_tests() {
     check("reports_cpu_time");
 }
 
@@ -50,4 +50,9 @@ fn only_two_slow_tests_start_until_the_machine_has_spare_cpu_time() {
 #[testkit::slow_test]
 fn a_failed_lint_ends_ci() {
     check("stops_after_a_failed_lint");
+}
+
+#[testkit::slow_test]
+fn a_failure_or_an_interrupt_of_the_fresh_system_ends_ci() {
+    check("stops_with_the_fresh_system");
 }

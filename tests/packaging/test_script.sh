@@ -109,7 +109,7 @@ selects_the_gate() {
   ends 2 scripts/test --gate
   says 'names a test that is not in the slow tier: playdead::etcd renamed::slow_tier'
   ends 2 scripts/test --gate etcd
-  says 'use a FILTER instead of a BINARY'
+  says '--gate takes no BINARY'
 }
 
 reports_cpu_time() {
@@ -127,9 +127,9 @@ reports_cpu_time() {
   ends 0 .ci/run
   # shellcheck disable=SC2154 # `ends` sets $said.
   tee log <<<"$said"
-  grep -A 12 '^test: 13 tests used' log | grep 'playdead::etcd' >dearest
-  [ "$(wc -l <dearest)" = 10 ]
-  sed -n 1p dearest | grep -E '^ +[2-9]\.[0-9] s .* playdead::etcd burns::quick$'
+  grep -A 12 '^test: 13 tests used' log | grep 'playdead::etcd' >costliest
+  [ "$(wc -l <costliest)" = 10 ]
+  sed -n 1p costliest | grep -E '^ +[2-9]\.[0-9] s .* playdead::etcd burns::quick$'
   grep -E '^ci: fast lints: exit code 0 after [0-9]+ s, with 0 s of CPU time$' log
   grep -E '^ci: slow lints: exit code 0 after [0-9]+ s, with 2 s of CPU time$' log
   grep -E '^ci: fresh system: exit code 0 after [0-9]+ s, with ([2-9]|[0-9]{2,}) s of CPU time$' log
@@ -142,7 +142,7 @@ runs_only_the_failures() {
   add_test services d::unmarked false
   add_test timing e::slow_tier '! mkdir /run/failed'
   ends 2 scripts/test --failed
-  says 'no failed test is on record'
+  says 'no test to run'
 
   # Neither the repetition alone, which e passes, nor a run of other tests takes a failure off the record.
   ends 100 scripts/test --slow
@@ -252,14 +252,16 @@ stops_after_a_failed_lint() {
   add_test etcd a::quick true
   add_test etcd b::slow_tier true
   set_gate_drills 'etcd b::slow_tier'
-  ln -sf test scripts/test-fresh
-  echo 'exit 1' >>scripts/lint
+  echo 'touch /run/fresh; exec sleep infinity' >>scripts/test-fresh
+  echo 'until [ -e /run/fresh ]; do sleep 0.1; done; exit 1' >>scripts/lint
 
   ends 1 .ci/run
-  says 'lints: exit code 1'
+  says 'fast lints: exit code 1' 'fresh system: interrupted'
   [ ! -e /run/started ]
+  not pgrep sleep
 
   # The slow lints run beside the quick tests.
+  ln -sf test scripts/test-fresh
   rm scripts/lint
   install /dev/stdin scripts/lint <<<$'#!/bin/sh\n[ "$1" = --only-fast ] || { echo unused variable; exit 101; }'
   ends 101 .ci/run
@@ -277,4 +279,32 @@ exit 101
 END
   ends 101 .ci/run
   says 'late finding' "gate's tests: exit code 0"
+}
+
+stops_with_the_fresh_system() {
+  add_test etcd a::slow_tier true
+  set_gate_drills 'etcd a::slow_tier'
+  echo '[ "$1" = --only-fast ] || { touch /run/linting; exec sleep infinity; }' >>scripts/lint
+  echo 'until [ -e /run/linting ]; do sleep 0.1; done; exit 7' >>scripts/test-fresh
+
+  ends 7 .ci/run
+  says 'fresh system: exit code 7' 'slow lints: interrupted'
+
+  rm /run/linting
+  install /dev/stdin scripts/test-fresh <<'END'
+#!/bin/sh
+trap 'sleep 1; echo report of the quick tests; exit 130' TERM
+until [ -e /run/linting ]; do sleep 0.1; done
+touch /run/fresh
+while :; do sleep 0.1; done
+END
+  .ci/run >log 2>&1 &
+  eventually test -e /run/fresh
+  kill $!
+  code=0
+  wait $! || code=$?
+  [ $code = 130 ]
+  log_ends_with 'report of the quick tests' 'fresh system: interrupted'
+  [ ! -e /run/started ]
+  not pgrep sleep
 }

@@ -1,4 +1,4 @@
-"""Calls cargo-nextest on the binaries that scripts/test has built. A test is named `BINARY_ID NAME`, as nextest lists it."""
+"""Calls cargo-nextest on the binaries that scripts/test has built. A test is `BINARY_ID NAME`, as nextest lists it."""
 
 import json
 import os
@@ -29,8 +29,8 @@ class Run:
 
 
 def filtersets_for(tests: set[str]) -> list[str]:
-    """The arguments that select exactly these tests. Without a test, they would select all."""
-    arguments = []
+    """The arguments that select exactly these tests. Without any filterset, nextest would select all."""
+    arguments = ["--filterset", "none()"]
     for test in sorted(tests):
         binary, name = test.split(" ", 1)
         arguments += ["--filterset", f"binary_id(={binary}) & test(={name})"]

@@ -113,8 +113,6 @@ def repeat_failures(nextest: Nextest, failures: list[Result]) -> None:
 def select(nextest: Nextest, options: argparse.Namespace) -> list[str]:
     """Returns the arguments that select the tests. A full run also puts its tests on record for --failed."""
     if options.tier == "failed":
-        for test in sorted(selection.forget_removed_tests(nextest)):
-            say(f"dropped from --failed because the test no longer exists: {test}")
         return filtersets_for(selection.select_unpassed(nextest, options.filterset))
 
     if options.tier == "gate":

@@ -23,7 +23,11 @@ def read_tests(path: Path) -> set[str]:
 def partition_of_head() -> str:
     """Depends only on the day of the commit, in UTC. With a hash, a test keeps its part when others are added."""
     git = ["git", "-c", f"safe.directory={Path.cwd()}", "log", "-1", "--no-show-signature", "--format=%ct"]
-    day = int(subprocess.check_output(git)) // SECONDS_PER_DAY
+    commit = subprocess.run(git, stdout=subprocess.PIPE, check=False)
+    if commit.returncode != 0:
+        raise SelectionError("--gate needs a git clone, because the day of HEAD's commit selects its tests")
+
+    day = int(commit.stdout) // SECONDS_PER_DAY
     return f"hash:{day % GATE_PARTS + 1}/{GATE_PARTS}"
 
 
@@ -35,17 +39,21 @@ def select_gate(nextest: Nextest, slow_tier: str, partition: str) -> set[str]:
     return drills | nextest.list_tests("--filterset", slow_tier, "--partition", partition)
 
 
-def forget_removed_tests(nextest: Nextest) -> set[str]:
-    """Returns them. Without privileges, only some binaries are built, and the tests of the others stay on record."""
+def drop_removed_tests(nextest: Nextest) -> None:
+    """Stops the run, because a test that was only renamed would otherwise seem fixed."""
     existing = nextest.list_tests()
+    # Without privileges, only some binaries are built.
     binaries = {test.split()[0] for test in existing}
     recorded = read_tests(UNPASSED)
     removed = {test for test in recorded - existing if test.split()[0] in binaries}
-    write_unpassed(recorded - removed)
-    return removed
+    if removed:
+        write_unpassed(recorded - removed)
+        names = ", ".join(sorted(removed))
+        raise SelectionError(f"dropped tests that no longer exist; run any renamed one by its new name: {names}")
 
 
 def select_unpassed(nextest: Nextest, filterset: str) -> set[str]:
+    drop_removed_tests(nextest)
     tests = read_tests(UNPASSED) & nextest.list_tests("--filterset", filterset)
     if not tests:
         raise SelectionError(f"no test to run: {UNPASSED} has no failure that this run can include")

@@ -2,8 +2,8 @@
 # scripts/test and .ci/run with the real nextest and its configuration, on a tiny crate. The argument is Cargo's path.
 
 PATH=${1%/*}:$PATH
-unset "${!NEXTEST@}" "${!__NEXTEST@}" "${!CARGO@}"
-export CARGO_HOME=/run/cargo
+unset "${!NEXTEST@}" "${!__NEXTEST@}" "${!CARGO@}" "${!GIT_@}"
+export CARGO_HOME=/run/cargo GIT_CONFIG_GLOBAL=/dev/null
 
 mkdir -p /run/clone/{scripts,src} /run/clone/tests/{etcd,fidelity,kernel,packaging,services,stored,timing}
 cd /run/clone || exit
@@ -110,6 +110,11 @@ selects_the_gate() {
   says 'names a test that is not in the slow tier: playdead::etcd renamed::slow_tier'
   ends 2 scripts/test --gate etcd
   says '--gate takes no BINARY'
+  ends 2 scripts/test --gate --all
+  says '--all cannot be used with --gate'
+  rm -r .git
+  ends 2 scripts/test --gate
+  says '--gate needs a git clone'
 }
 
 reports_cpu_time() {
@@ -122,7 +127,7 @@ reports_cpu_time() {
   add_test etcd drill::slow_tier true
   set_gate_drills 'etcd drill::slow_tier'
   ln -sf test scripts/test-fresh
-  echo '[ "$1" = --only-fast ] || /run/burn' >>scripts/lint
+  echo '[ "$1" != --only-fast ] || /run/burn' >>scripts/lint
 
   ends 0 .ci/run
   # shellcheck disable=SC2154 # `ends` sets $said.
@@ -130,8 +135,8 @@ reports_cpu_time() {
   grep -A 12 '^test: 13 tests used' log | grep 'playdead::etcd' >costliest
   [ "$(wc -l <costliest)" = 10 ]
   sed -n 1p costliest | grep -E '^ +[2-9]\.[0-9] s .* playdead::etcd burns::quick$'
-  grep -E '^ci: fast lints: exit code 0 after [0-9]+ s, with 0 s of CPU time$' log
-  grep -E '^ci: slow lints: exit code 0 after [0-9]+ s, with 2 s of CPU time$' log
+  grep -E '^ci: fast lints: exit code 0 after [0-9]+ s, with 2 s of CPU time$' log
+  grep -E '^ci: slow lints: exit code 0 after [0-9]+ s, with 0 s of CPU time$' log
   grep -E '^ci: fresh system: exit code 0 after [0-9]+ s, with ([2-9]|[0-9]{2,}) s of CPU time$' log
 }
 
@@ -154,8 +159,9 @@ runs_only_the_failures() {
 
   touch /run/fixed
   sed -i 's/^mod d /mod renamed /' tests/services/main.rs
+  ends 2 scripts/test --failed
+  says 'by its new name: playdead::services d::unmarked'
   starts 'b::slow_tier' scripts/test --failed
-  says 'no longer exists: playdead::services d::unmarked'
   ends 2 scripts/test --failed
 }
 
@@ -284,11 +290,16 @@ END
 stops_with_the_fresh_system() {
   add_test etcd a::slow_tier true
   set_gate_drills 'etcd a::slow_tier'
-  echo '[ "$1" = --only-fast ] || { touch /run/linting; exec sleep infinity; }' >>scripts/lint
-  echo 'until [ -e /run/linting ]; do sleep 0.1; done; exit 7' >>scripts/test-fresh
+  echo '[ "$1" = --only-fast ] || { echo early finding; touch /run/linting; exec sleep infinity; }' >>scripts/lint
 
+  # The run ends whether or not the slow lints have started.
+  install /dev/stdin scripts/test-fresh <<<$'#!/bin/sh\nexit 7'
   ends 7 .ci/run
-  says 'fresh system: exit code 7' 'slow lints: interrupted'
+
+  rm -f /run/linting
+  install /dev/stdin scripts/test-fresh <<<$'#!/bin/sh\nuntil [ -e /run/linting ]; do sleep 0.1; done; exit 7'
+  ends 7 .ci/run
+  says 'fresh system: exit code 7' 'slow lints: interrupted' 'early finding'
 
   rm /run/linting
   install /dev/stdin scripts/test-fresh <<'END'
